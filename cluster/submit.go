@@ -20,7 +20,7 @@ func (r *Replica) Submit(auth AuthVersion, cmd []byte, done Done) {
 // SubmitRechecked is like Submit. But if the leader has a newer policy or revocation list than auth, recheck is asked
 // again, and a command that is still allowed keeps its place in the queue.
 //
-// If fence is not nil, the command is rejected with ErrNotLeader instead of forwarded once this node was deposed since
+// If fence is not nil, the command is rejected with ErrNotLeader instead of forwarded once this node was fenced since
 // that fence. So it cannot take effect after what its client has done at the next leader.
 func (r *Replica) SubmitRechecked(auth AuthVersion, recheck Recheck, fence *leader.Fence, cmd []byte, done Done) {
 	switch {

@@ -2,12 +2,19 @@ package leader
 
 import "time"
 
-// transferTime is how soon a leader must step down after it began a transfer, for that to count as voluntary. A node
-// that takes longer may have been frozen meanwhile.
-const transferTime = time.Second
+const (
+	// transferTime is how soon a leader must step down after it began a transfer, for that to count as voluntary. A node
+	// that takes longer may have been frozen meanwhile.
+	transferTime = time.Second
 
-// Fence counts how often a node was deposed: it has lost leadership other than by a transfer. Such a node may have been
-// frozen or cut off while its clients went on with the next leader, so what they sent to it before is outdated.
+	// silenceMax is how long a follower may go without a heartbeat. It is more than an election takes, and less than the
+	// 10 s after which the most impatient of Kafka's clients give a request up.
+	silenceMax = 5 * time.Second
+)
+
+// Fence counts how often a node may have been frozen or cut off: it has lost its leadership other than by a transfer,
+// or has missed the leader's heartbeats for 5 s. Its clients may have gone on with another node meanwhile, so what they
+// sent to it before is outdated.
 type Fence uint64
 
 // Fence returns the current value.
@@ -17,11 +24,28 @@ func (s *Source) Fence() Fence {
 	return s.fence
 }
 
-// Deposed reports whether this node was deposed since Fence returned since, and does not lead again.
-func (s *Source) Deposed(since Fence) bool {
+// IsFenced reports whether this node is a follower that may have been frozen or cut off since Fence returned since.
+func (s *Source) IsFenced(since Fence) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.fence != since && !s.current.Self
+
+	// A process that has just thawed still knows a leader, and may read its clients' requests before any heartbeat.
+	thawed := s.current.ID != "" && s.missedHeartbeatsLocked()
+	return !s.current.Self && (s.fence != since || thawed)
+}
+
+// OnHeartbeat notes that a leader's heartbeat has arrived.
+func (s *Source) OnHeartbeat() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.missedHeartbeatsLocked() {
+		s.fence++
+	}
+	s.heartbeat = time.Now()
+}
+
+func (s *Source) missedHeartbeatsLocked() bool {
+	return !s.current.Self && !s.heartbeat.IsZero() && time.Since(s.heartbeat) > silenceMax
 }
 
 // BeginTransfer announces that this node is about to hand its leadership over.
@@ -29,4 +53,12 @@ func (s *Source) BeginTransfer() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.transferred = time.Now()
+}
+
+// stepDownLocked notes that this node has stopped leading.
+func (s *Source) stepDownLocked() {
+	s.heartbeat = time.Now()
+	if time.Since(s.transferred) >= transferTime {
+		s.fence++
+	}
 }

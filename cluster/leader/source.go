@@ -37,6 +37,7 @@ type Source struct {
 
 	fence       Fence     // Guarded by mu.
 	transferred time.Time // Guarded by mu. When this node last began a leadership transfer.
+	heartbeat   time.Time // Guarded by mu. When the last heartbeat arrived, or this node stopped leading.
 }
 
 // Set announces a leader, if that is a change.
@@ -50,8 +51,8 @@ func (s *Source) Set(l Info) {
 	if s.current.Self || s.led.IsZero() {
 		s.led = time.Now()
 	}
-	if s.current.Self && !l.Self && time.Since(s.transferred) >= transferTime {
-		s.fence++
+	if s.current.Self && !l.Self {
+		s.stepDownLocked()
 	}
 	s.current = l
 }

@@ -56,6 +56,31 @@ func TestDeposedLeaderForwardsNoOldBatch(t *testing.T) {
 	})
 }
 
+// Producers write to a follower if it is an assigned replica, or has handed its leadership over.
+func TestFollowerThatWasCutOffForwardsNoOldBatch(t *testing.T) {
+	suite.Need(t, suite.Check)
+	inWorld(t, brokertest.Options{Nodes: 3}, func(t *testing.T, w *world) {
+		leader, follower := w.AwaitLeader(), w.Followers()[0]
+		delayed := kafkatest.Dial(t, follower, "app")
+		record := plain(kmsg.Record{})
+		cutOff := func(d time.Duration) {
+			w.Peers.Hold(leader.ID, follower.ID)
+			time.Sleep(d)
+			w.Peers.Release(leader.ID, follower.ID)
+			time.Sleep(2 * time.Second)
+		}
+
+		// No client gives up within the time of an election.
+		cutOff(3 * time.Second)
+		want(t, produce(delayed, "a", record).ErrorCode, 0)
+
+		cutOff(10 * time.Second)
+		want(t, produce(delayed, "a", record).ErrorCode, api.NotLeaderOrFollower)
+		wantClosed(t, delayed, time.Second)
+		want(t, produce(kafkatest.Dial(t, follower, "app"), "a", record).BaseOffset, 1)
+	})
+}
+
 func TestLeadershipTransferRefusesNoBatch(t *testing.T) {
 	suite.Need(t, suite.Check)
 	inWorld(t, brokertest.Options{Nodes: 3}, func(t *testing.T, w *world) {

@@ -66,11 +66,11 @@ func Produce(a *session.Access, b *ProduceBatch, done func(Produced)) {
 	}
 }
 
-// IsFenced reports whether this node has lost its leadership since the caller connected, other than by a transfer.
-// Produce then refuses all batches of the connection, until the node leads again.
+// IsFenced reports whether this node may have been frozen or cut off since the caller connected.
+// Produce then refuses all batches of the connection, unless the node leads.
 func IsFenced(a *session.Access) bool {
 	c, _ := session.CallerOf(a)
-	return c.Node.Replica.Leadership().Deposed(c.Fence)
+	return c.Node.Replica.Leadership().IsFenced(c.Fence)
 }
 
 // produce waits for the rate limits, and proposes the batch. It either returns an error or has done called.
@@ -157,7 +157,7 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 	encoded, count := b.encode(n.Compressors, &cmd, overhead)
 	p.Release(b.BytesMax - count.bytes)
 
-	// Kafka's programs rely on a deposed leader storing nothing more, so the batch has the connection's fence.
+	// Kafka's programs rely on a node that they have left storing nothing more, so the batch has the connection's fence.
 	n.Replica.SubmitRechecked(auth, p.Recheck, &c.Fence, encoded, func(r state.Result, index uint64, err error) {
 		p.End(index)
 		p.Release(overhead + count.bytes)

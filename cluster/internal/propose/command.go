@@ -51,7 +51,7 @@ type command struct {
 	recheck   Recheck     // if nil, the command fails when the leader has a newer AuthVersion
 	stale     bool        // the leader has rejected it with ErrStaleAuth
 
-	fence *leader.Fence // if set, the command is not forwarded once this node was deposed since
+	fence *leader.Fence // if set, the command is not forwarded once this node was fenced since
 }
 
 // recheckPause is the interval at which renew checks whether this node has a newer AuthVersion.

@@ -76,7 +76,7 @@ func (q *Queue) Submit(auth AuthVersion, cmd []byte, done Done) {
 }
 
 // SubmitRechecked is Submit for a command that keeps its place if the leader has newer versions and recheck allows it.
-// If fence is not nil, the command is rejected instead of forwarded once this node was deposed since that fence.
+// If fence is not nil, the command is rejected instead of forwarded once this node was fenced since that value.
 func (q *Queue) SubmitRechecked(auth AuthVersion, recheck Recheck, fence *leader.Fence, cmd []byte, done Done) {
 	c := command{data: cmd, done: done, anyLeader: true, auth: auth, recheck: recheck, fence: fence}
 	if len(cmd) > protocol.ForwardCommandBytesMax {
@@ -121,7 +121,7 @@ func (q *Queue) add(c command) error {
 // isOrphan says whether a command is only for this node, which does not lead.
 func (q *Queue) isOrphan(c *command) bool {
 	if c.fence != nil {
-		return q.options.Leader.Deposed(*c.fence)
+		return q.options.Leader.IsFenced(*c.fence)
 	}
 	return !c.anyLeader && !q.options.Leader.Get().Self
 }

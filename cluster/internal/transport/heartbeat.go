@@ -17,13 +17,17 @@ func (t *Transport) onHeartbeat(in *inbound, r raft.RPC) {
 		return
 	}
 
+	self := t.options.Node
+	if self != nil {
+		self.Leader().OnHeartbeat()
+	}
+
 	request := r.Command.(*raft.AppendEntriesRequest)
-	if t.options.Node == nil || !t.options.Node.Follows(in.node, request.Term) {
+	if self == nil || !self.Follows(in.node, request.Term) {
 		t.deliver(r)
 		return
 	}
 
-	self := t.options.Node
 	r.Respond(&raft.AppendEntriesResponse{Term: request.Term, LastLog: self.Raft().LastIndex(), Success: true,
 		NoRetryBackoff: in.receiving.Swap(false), // see reportsReceiving
 		RPCHeader:      raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID())}}, nil)

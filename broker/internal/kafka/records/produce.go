@@ -230,7 +230,7 @@ func refuseRecord(e *recordbatch.RecordError, count int, a *kmsg.ProduceResponse
 	return api.Errorf(api.InvalidRecord, "%v", e)
 }
 
-var errFenced = apierror.New(protocol.CodeNotLeader, "this node has lost its leadership; connect again")
+var errFenced = apierror.New(protocol.CodeNotLeader, "this node has lost contact with the cluster; connect again")
 
 // finish waits for all outcomes, and completes the answer. As in Kafka, a producer with acks=0 (silent) gets no answer,
 // and learns of an error by losing its connection.
