@@ -54,6 +54,7 @@ type pipeline struct {
 	change      *sync.Cond
 	inFlight    []pendingRequest // Guarded by mu. In order.
 	bytes       int              // Guarded by mu. The size of the entries in inFlight.
+	undelivered int              // Guarded by mu. Requests whose response Raft has not taken yet.
 	serviceTime time.Duration    // Guarded by mu. Moving average of the follower's time for one request.
 	answered    time.Time        // Guarded by mu. When the last answer came.
 	err         error            // Guarded by mu. Why the pipeline has ended.
@@ -75,14 +76,17 @@ func (t *Transport) AppendEntriesPipeline(id raft.ServerID, to raft.ServerAddres
 	if err != nil {
 		return nil, err
 	}
+	return t.newPipeline(id, to, wire), nil
+}
 
+func (t *Transport) newPipeline(id raft.ServerID, to raft.ServerAddress, wire raft.AppendPipeline) *pipeline {
 	p := &pipeline{t: t, id: id, to: to, wire: wire, answers: make(chan raft.AppendFuture), closed: make(chan struct{}),
 		serviceTime: farMin}
 	p.change = sync.NewCond(&p.mu)
 	ctx, stop := context.WithCancel(t.ctx)
 	p.stop = stop
 	p.work.Go(func() { p.fail(p.receiveLoop(ctx)) })
-	return p, nil
+	return p
 }
 
 // AppendEntries sends a request, and returns when the next one may follow. Answers come through Consumer, one for each
@@ -94,6 +98,7 @@ func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, _ *raft.App
 
 	// Leave the pipeline only at half of farMin, so that a follower near the limit does not switch back and forth.
 	if distance < farMin/2 && len(request.Entries) == 0 {
+		p.awaitDelivery()
 		return nil, errNear
 	}
 
@@ -120,6 +125,7 @@ func (p *pipeline) send(request *raft.AppendEntriesRequest, distance time.Durati
 		p.mu.Lock()
 		p.inFlight = append(p.inFlight, pendingRequest{p.t.begin(p.id, p.to, part), bytes})
 		p.bytes += bytes
+		p.undelivered++
 		err = p.err
 		p.mu.Unlock()
 
@@ -150,6 +156,23 @@ func (p *pipeline) awaitRoom(distance time.Duration) error {
 	return p.err
 }
 
+// awaitDelivery waits until Raft has taken all responses, or the pipeline has failed. Raft takes none once
+// AppendEntries has returned an error, and would send their entries again.
+func (p *pipeline) awaitDelivery() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for p.err == nil && p.undelivered > 0 {
+		p.change.Wait()
+	}
+}
+
+func (p *pipeline) onDelivery() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.undelivered--
+	p.change.Signal()
+}
+
 // receiveLoop passes answers to raft, and returns why it has stopped. A failure is not passed: raft would count it as
 // contact with the follower.
 func (p *pipeline) receiveLoop(ctx context.Context) error {
@@ -173,6 +196,7 @@ func (p *pipeline) receiveLoop(ctx context.Context) error {
 		case p.answers <- f:
 		case <-p.closed:
 		}
+		p.onDelivery()
 
 		// raft must see a refusal, so it was passed on above. It takes no answers after that.
 		if !f.Response().Success || f.Response().Term != f.Request().Term {
