@@ -21,9 +21,14 @@ const slowStop = 2 * time.Second
 // Main runs the command line of this process, and returns its exit code. linkedVersion is the version that the linker
 // has set, if any. A broker calls exit when it must end at once.
 func Main(linkedVersion string, exit func(code int)) int {
-	ctx, stop := signals()
-	context.AfterFunc(ctx, func() {
-		stop() // restores the default handling, so a second signal kills the process
+	caught, stop := signals()
+	ctx, cancel := context.WithCancelCause(context.Background())
+	context.AfterFunc(caught, func() {
+		// This restores the default handling, so a second signal kills the process. It comes first, because commands
+		// offer that second Ctrl-C as soon as ctx ends.
+		stop()
+		cancel(context.Cause(caught))
+
 		if cli.IsTerminal(os.Stderr) {
 			tick.Pause(context.Background(), slowStop)
 			fmt.Fprintln(os.Stderr, "waxwing: still stopping; press Ctrl-C again to end at once")
