@@ -7,7 +7,8 @@ import (
 	"crypto/subtle"
 	"errors"
 	"fmt"
-	"log/slog"
+	"io"
+	"log"
 	"net"
 	"net/http"
 	"net/http/httputil"
@@ -27,6 +28,7 @@ type Options struct {
 	Bind     string   // an optional IP address to listen on instead; 127.0.0.1:Port must be forwarded to it
 	Brokers  []string // HOST:PORT of their HTTPS listeners, at least one; the first that answers is used
 	Identity *identity.ClientSource
+	Errors   io.Writer // gets a line for each response that was cut off; may be nil
 }
 
 // Proxy is a local proxy. Make one with Open, and call Run.
@@ -88,10 +90,11 @@ func (p *Proxy) Run(ctx context.Context) error {
 const idleTimeout = 617 * time.Second
 
 func (p *Proxy) newServer() *http.Server {
-	forward := &httputil.ReverseProxy{Transport: p.upstream.transport, Rewrite: p.upstream.rewrite,
-		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelDebug),
+	forward := &httputil.ReverseProxy{Transport: p.upstream, Rewrite: p.upstream.rewrite, ModifyResponse: completePage,
+		ErrorLog: log.New(cmp.Or(p.upstream.options.Errors, io.Discard), "proxy: ", 0),
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-			http.Error(w, fmt.Sprintf("no response from the broker; the outcome of a change is unknown: %v", err),
+			http.Error(w, fmt.Sprintf("no response from the broker; the outcome of a change is unknown; "+
+				"the browser's Back button returns to your form: %v", err),
 				http.StatusBadGateway)
 		}}
 

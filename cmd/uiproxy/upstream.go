@@ -1,6 +1,7 @@
 package uiproxy
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -10,6 +11,8 @@ import (
 	"net"
 	"net/http"
 	"net/http/httputil"
+	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/identity"
@@ -31,6 +34,7 @@ var (
 type upstream struct {
 	options   Options
 	transport *http.Transport
+	current   atomic.Int64 // the index of the broker that has responded last
 }
 
 func newUpstream(o Options) *upstream {
@@ -40,16 +44,47 @@ func newUpstream(o Options) *upstream {
 	return u
 }
 
-// dial connects to the first broker that answers.
-func (u *upstream) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (u *upstream) dial(ctx context.Context, network, address string) (net.Conn, error) {
+	host, _, _ := net.SplitHostPort(address) // dialling reports a bad address
+	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout},
+		Config: u.options.Identity.ConfigFor(host, identity.WebPort)}
+	conn, err := dialer.DialContext(ctx, network, address)
+	if err != nil {
+		return nil, dialError{err}
+	}
+	return conn, nil
+}
+
+// dialError means that no request was sent.
+type dialError struct{ error }
+
+func (e dialError) Unwrap() error { return e.error }
+
+// RoundTrip sends a request to the first broker that takes a connection, starting with the last one that did. The
+// request names that broker as its host, because pages put the host into the commands that they offer.
+func (u *upstream) RoundTrip(r *http.Request) (*http.Response, error) {
+	// The proxy's server closes the body once the response begins. If the transport were still reading it then, if only to
+	// see its end, it would reset the stream and cut the response off.
+	body, err := readAll(r.Body)
+	if err != nil {
+		return nil, fmt.Errorf("read the request: %w", err)
+	}
+
 	var errs []error
-	for _, address := range u.options.Brokers {
-		host, _, _ := net.SplitHostPort(address) // dialling reports a bad address
-		dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: dialTimeout},
-			Config: u.options.Identity.ConfigFor(host, identity.WebPort)}
-		conn, err := dialer.DialContext(ctx, "tcp", address)
-		if err == nil {
-			return conn, nil
+	first := int(u.current.Load())
+	for turn := range u.options.Brokers {
+		i := (first + turn) % len(u.options.Brokers)
+		out := r.Clone(r.Context())
+		out.URL.Host = u.options.Brokers[i]
+		out.Body = http.NoBody
+		if len(body) > 0 {
+			out.Body = io.NopCloser(bytes.NewReader(body))
+		}
+
+		response, err := u.transport.RoundTrip(out)
+		if _, notSent := errors.AsType[dialError](err); !notSent {
+			u.current.Store(int64(i))
+			return response, err
 		}
 		errs = append(errs, err)
 	}
@@ -57,10 +92,33 @@ func (u *upstream) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return nil, fmt.Errorf("%w: %w", ErrUnreachable, errors.Join(errs...))
 }
 
+// bodyBytesMax limits a request or a page in the proxy's memory. Forms and pages are far smaller.
+const bodyBytesMax = 64 << 20
+
+// readAll reads and closes a body, which may be nil.
+func readAll(body io.ReadCloser) ([]byte, error) {
+	if body == nil {
+		return nil, nil
+	}
+	defer body.Close()
+	return io.ReadAll(http.MaxBytesReader(nil, body, bodyBytesMax))
+}
+
+// completePage reads a whole page before the browser gets any of it. A browser shows a page that was cut off without an
+// error, even if it ends in the middle of the policy's editor.
+func completePage(response *http.Response) error {
+	if !strings.HasPrefix(response.Header.Get("Content-Type"), "text/html") {
+		return nil
+	}
+
+	page, err := readAll(response.Body)
+	response.Body = io.NopCloser(bytes.NewReader(page))
+	return err
+}
+
 // rewrite addresses a request to the broker, which must see neither the secret nor the cookies of other local programs.
 func (u *upstream) rewrite(r *httputil.ProxyRequest) {
 	r.Out.URL.Scheme = "https"
-	r.Out.URL.Host = u.options.Brokers[0] // dial ignores this address, and tries all brokers
 	r.Out.Host = ""
 	for _, name := range []string{"Referer", "Origin", "Cookie", "Authorization"} {
 		r.Out.Header.Del(name)
@@ -73,12 +131,12 @@ func (u *upstream) check(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+u.options.Brokers[0]+"/", nil)
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, "https:///", nil) // RoundTrip chooses the host.
 	if err != nil {
 		return err
 	}
 
-	answer, err := u.transport.RoundTrip(r)
+	answer, err := u.RoundTrip(r)
 	if errors.Is(err, ErrUnreachable) || err != nil && ctx.Err() != nil {
 		return err
 	}

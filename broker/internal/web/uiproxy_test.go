@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/client/admin"
@@ -13,6 +14,41 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/pagetest"
 )
+
+// The response to a form can begin while the proxy is still sending the form.
+func TestProxyCutsNoResponseOff(t *testing.T) {
+	s := pagetest.New(t, brokertest.Options{})
+	s.Publish("orders.eu", pagetest.Orders(1)...)
+	p := s.Proxy("ops", "127.0.0.1:1")
+	read := func(response *http.Response, err error) string {
+		if err != nil {
+			t.Error(err)
+			return ""
+		}
+		defer response.Body.Close()
+
+		page, err := io.ReadAll(response.Body)
+		if err != nil || !strings.HasSuffix(strings.TrimSpace(string(page)), "</html>") {
+			t.Errorf("%s, %d bytes: %v", response.Status, len(page), err)
+		}
+		return string(page)
+	}
+
+	form := url.Values{"version": {"1"}, "document": {pagetest.Policy + strings.Repeat("# comment\n", 1000)}}
+	var browsers sync.WaitGroup
+	for range 8 {
+		browsers.Go(func() {
+			for range 25 {
+				read(http.PostForm(p.URL()+"draft", form))
+			}
+		})
+	}
+	browsers.Wait()
+
+	if page := read(http.Get(p.URL() + "topic?name=orders.eu")); !strings.Contains(page, s.Nodes["n1"].HTTPSAddr()) {
+		t.Error("the command to copy does not name the broker that is up")
+	}
+}
 
 func TestProxy(t *testing.T) {
 	s := pagetest.New(t, brokertest.Options{})

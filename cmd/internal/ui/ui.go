@@ -80,6 +80,7 @@ func run(ctx context.Context, a *cli.App, o uiproxy.Options, browser bool) error
 	if o.Identity, err = identity.OpenClient(options.Identity()); err != nil {
 		return cli.UsageError("%w; see: waxwing context show", err)
 	}
+	o.Errors = a.Stderr
 	p, err := uiproxy.Open(ctx, o)
 
 	// The configured hosts may have been replaced. Only the native protocol finds another member of their cluster.
