@@ -8,6 +8,10 @@ type Assignment struct {
 	Partition   uint32
 	Incarnation uint64
 	Next        int64 // the next offset expected from the broker; earlier records may still be buffered
+
+	// The offsets from Start up to, but not including, End were stored when the subscription opened, and are read first.
+	// Both are 0 for a partition that was assigned later.
+	Start, End int64
 }
 
 // Assignments returns the current partitions of the subscription, in no order.
@@ -20,7 +24,7 @@ func (s *Subscription) Assignments() []Assignment {
 func (s *Subscription) assignmentsLocked() []Assignment {
 	all := make([]Assignment, 0, len(s.parts))
 	for _, p := range s.parts {
-		all = append(all, Assignment{p.topic, p.num, p.incarnation, p.received})
+		all = append(all, Assignment{p.topic, p.num, p.incarnation, p.received, p.start, p.end})
 	}
 	return all
 }
@@ -45,6 +49,7 @@ func (s *Subscription) assign(sess *session, assignments []protocol.Assignment) 
 	for i := range assignments {
 		a := &assignments[i]
 		p := s.addPartitionLocked(a.Topic, a.Partition, a.Incarnation, a.Start)
+		p.start, p.end = a.Start, a.End
 		if s.opts.StopAtEnd {
 			p.stop = a.End
 			if a.Start < a.End {

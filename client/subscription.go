@@ -66,6 +66,7 @@ type subPartition struct {
 	topic       string
 	num         uint32
 	incarnation uint64
+	start, end  int64 // as in Assignment
 	stop        int64 // with StopAtEnd, the first offset that is not delivered; otherwise noStop
 
 	// Guarded by Subscription.mu.

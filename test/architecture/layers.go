@@ -45,7 +45,7 @@ var layers = [][]string{
 	{"protocol/recordjson"},
 	{"protocol", "identity", "protocol/snapshot"},
 	{"identity/renew", "identity/tlsmetrics", "broker/kafkaprobe", "cmd/internal/tlstrace", "storage/plan",
-		"protocol/position", "protocol/idempotency",
+		"protocol/position", "protocol/search", "protocol/idempotency",
 		"identity/accept", "identity/crlfetch", "identity/oidc"},
 	{"protocol/setting"},
 

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/position"
+	"github.com/waxwing-mq/waxwing/protocol/search"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -40,6 +41,9 @@ type SubOptions struct {
 	concurrency int
 	grace       time.Duration
 	ack         string
+
+	query  search.Query
+	filter *search.Filter // nil if query is empty
 }
 
 // NewSubCommand returns `waxwing sub`. It either subscribes to topics or, with -g, joins a consumer group. Flags that
@@ -64,6 +68,10 @@ the end matches one or more segments. Quote patterns, so that the shell does not
 With --stop-at-end, the command stops after the last record that existed when it started; the
 exit code is 3 if a named topic does not exist, and 1 if records are deleted before it has read them.
 With --wait, it stops when no record has arrived for that long; the exit code is 6 if none arrived at all.
+
+-k, --header, --text and --until search all partitions, and print the records that meet all of them.
+--until implies --stop-at-end. A search that stops at the end starts at the oldest record unless you
+give --from, and its exit code is 3 if nothing matches.
 
 -o raw prints each body and a newline. -o body prints exactly the bytes of each body.
 
@@ -91,6 +99,7 @@ its children never outlive sub. With --exec-input jsonl, the command gets the wh
 that 'pub --jsonl' accepts.`,
 		Example: `  waxwing sub 'orders.>' --from earliest --stop-at-end
   waxwing sub logs.app --from -1h -o jsonl
+  waxwing sub orders.eu -k order-17 --stop-at-end
   waxwing sub orders.eu -n 1 --wait 5s`,
 		Args: cli.Args(cobra.ArbitraryArgs),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -101,6 +110,10 @@ that 'pub --jsonl' accepts.`,
 					return cli.UsageError("--wait %q: give a duration above zero, such as 5s", wait)
 				}
 				o.wait = d
+			}
+
+			if err := o.compileSearch(c.Flags().Changed("from")); err != nil {
+				return err
 			}
 
 			choosesPosition := c.Flags().Changed("from") || o.hasPartition || o.local
@@ -139,6 +152,7 @@ that 'pub --jsonl' accepts.`,
 	f.BoolVar(&o.latestByKey, "latest-by-key", false, "print the latest record of each key, then new records")
 	f.StringVar(&wait, "wait", "", "stop when no record has arrived for this long, such as 5s")
 	f.BoolVar(&o.Headers, "headers", false, "show headers with -o pretty")
+	o.addSearchFlags(f)
 	cli.LocalFlag(c, &o.local)
 	f.IntVar(&o.partition, "partition", 0, "read only this partition (default: all)")
 	return c
@@ -202,7 +216,10 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 		return cli.UsageError("-o %q: sub prints pretty, raw, body or jsonl", a.Flags.Output)
 	}
 
-	if o.StopAtEnd {
+	switch {
+	case o.StopAtEnd && o.filter != nil && cli.IsTerminal(a.Stdout):
+		a.ShowWaiting() // A search can print nothing for minutes.
+	case o.StopAtEnd:
 		a.ShowWaitingBesideOutput()
 	}
 
@@ -235,12 +252,20 @@ func Subscribe(ctx context.Context, a *cli.App, o *SubOptions) error {
 			return err
 		}
 
-		shown, err := printMessages(ctx, a, sub, o, idle)
+		var found *recordSearch
+		if o.filter != nil {
+			found = newRecordSearch(o.filter, sub.Assignments())
+		}
+
+		shown, err := printMessages(ctx, a, sub, o, idle, found)
 		if lost := incomplete.Load(); lost != nil && err == nil {
 			return *lost
 		}
 		if deleted != nil && err == nil && !o.reachedCount(shown) {
 			return deleted
+		}
+		if found != nil && err == nil && ctx.Err() == nil && shown == 0 {
+			return found.errNotFound()
 		}
 		return finalError(ctx, c, err, shown)
 	})
@@ -302,9 +327,9 @@ func checkGap(ctx context.Context, c *client.Client, options *client.SubscribeOp
 // reachedCount reports whether -n ends the command after this many records.
 func (o *SubOptions) reachedCount(shown int) bool { return o.Count > 0 && shown == o.Count }
 
-// printMessages shows messages and counts them.
+// printMessages shows messages and counts them. Unless found is nil, it shows only those that match.
 func printMessages(ctx context.Context, a *cli.App, sub *client.Subscription, o *SubOptions,
-	idle *idleTimer) (int, error) {
+	idle *idleTimer, found *recordSearch) (int, error) {
 	p := NewPrinter(a, o.Headers)
 	defer p.Flush()
 
@@ -314,19 +339,29 @@ func printMessages(ctx context.Context, a *cli.App, sub *client.Subscription, o 
 			return shown, err
 		}
 
-		// Time spent on a slow reader of the output must not count towards --wait.
-		idle.Stop()
-		if err := p.Print(m); err != nil {
-			return shown, err
+		if found == nil || found.match(m) {
+			// Time spent on a slow reader of the output must not count towards --wait.
+			idle.Stop()
+			if err := p.Print(m); err != nil {
+				return shown, err
+			}
+			idle.restart()
+			shown++
 		}
-		idle.restart()
 
-		shown++
-		a.Waitingf("records read: %d", shown)
-		if o.reachedCount(shown) {
+		switch {
+		case o.reachedCount(shown):
+			return shown, nil
+		case found == nil:
+			a.Waitingf("records read: %d", shown)
+		case found.isBehind():
+			idle.restart() // Otherwise --wait would end the search before it has seen the stored records.
+			found.showProgress(a, shown)
+		case o.StopAtEnd:
 			return shown, nil
 		}
 	}
+
 	return shown, nil
 }
 

@@ -31,7 +31,7 @@ const (
 
 	// errorTailBytes is how much of the end of a command's standard error goes into the reason of a nack. A dead letter
 	// keeps 512 bytes of the reason.
-	errorTailBytes = 400
+	errorTailBytes = 460
 
 	// signalDelay is how long to wait for a signal to this process after a command has died of one.
 	signalDelay = time.Second

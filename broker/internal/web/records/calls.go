@@ -49,6 +49,10 @@ func readCall() api.Call {
 			{Name: "wait", Type: api.Duration, Doc: "How long to wait for a record if there is none, such as 30s."},
 			{Name: "partition", Type: api.Integer, Doc: "Read only this partition."},
 			{Name: "key", Doc: "Return only records with this key."},
+			{Name: "header", Doc: "Return only records with this header: NAME=VALUE, or NAME for any value. Repeatable."},
+			{Name: "text", Doc: "Return only records whose body contains this text. It is case-sensitive."},
+			{Name: "until", Doc: "End after the records of this time, or of an age such as 2h."},
+			{Name: "progress", Type: api.Boolean, Doc: "Send a progress event with a cursor about once a second."},
 			{Name: "cursor", Doc: "Continue an earlier read. Even if it is empty, the last line has the next cursor."},
 			{Name: headerLastEventID, In: "header", Doc: "Continue an event stream after this event."},
 		},
@@ -82,10 +86,11 @@ type FailedLine struct {
 
 // ReadEvent is a line or event of a read that is not a record: a notice, an error, or the end.
 type ReadEvent struct {
-	Event     string       `json:"event" enum:"gap,deleted,denied,limited,error,end"`
+	Event     string       `json:"event" enum:"gap,deleted,denied,limited,progress,error,end"`
 	Topic     string       `json:"topic,omitempty"`
 	Partition *uint32      `json:"partition,omitempty"`
 	Next      int64        `json:"next_offset,omitempty" doc:"After a gap: where the partition continues."`
+	Remaining int64        `json:"remaining,omitempty" doc:"With progress: how many offsets are left, at most."`
 	Detail    string       `json:"detail,omitempty"`
 	Cursor    string       `json:"cursor,omitempty"`
 	Error     *api.Problem `json:"error,omitempty"`

@@ -40,6 +40,8 @@ type progress struct {
 	partitionKey
 	next int64 // the next offset to send
 	end  int64 // the end of the partition when the read began
+
+	isFinished bool // the read has reached its parameter until, and next stays before the later records
 }
 
 // cursor is the position of a reader in all its partitions.
@@ -57,7 +59,7 @@ func newCursor(q *query) *cursor {
 
 func (c *cursor) add(key partitionKey, next, end int64) {
 	c.remove(key)
-	c.byKey[key] = &progress{key, next, end}
+	c.byKey[key] = &progress{partitionKey: key, next: next, end: end}
 	c.sorted = nil
 	if next < end {
 		c.behind++
@@ -77,6 +79,25 @@ func (c *cursor) advance(p *progress, next int64) {
 		c.behind--
 	}
 	p.next = max(p.next, next)
+}
+
+// finish ends the read in one partition.
+func (c *cursor) finish(p *progress) {
+	if p.next < p.end {
+		c.behind--
+	}
+	p.end = p.next
+	p.isFinished = true
+}
+
+// remaining returns how many offsets the read has still to look at, at most.
+func (c *cursor) remaining() (offsets int64) {
+	for _, p := range c.byKey {
+		if p.end != math.MaxInt64 { // That end belongs to a topic that was deleted.
+			offsets += max(p.end-p.next, 0)
+		}
+	}
+	return offsets
 }
 
 // token encodes all positions, in the format that is drawn above.

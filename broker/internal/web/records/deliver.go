@@ -1,7 +1,6 @@
 package records
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -44,6 +43,11 @@ func (r *reader) writePart(part *protocol.DeliverPart) (err error) {
 		if rest, err = batch.Parse(rest, &b); err != nil {
 			return err
 		}
+		if r.filter.IsPast(b.TimeMs) {
+			r.cursor.finish(p)
+			return nil
+		}
+
 		r.out.encoder.Begin(part.Topic, part.Partition, &b.Meta)
 		if err := r.writeBatch(topic.Name(part.Topic), p, &b); err != nil {
 			return err
@@ -52,7 +56,7 @@ func (r *reader) writePart(part *protocol.DeliverPart) (err error) {
 
 	// Move past removed, expired and unwanted records. At the limit, the cursor must stay right after the last record that
 	// was sent.
-	if r.sent < r.limit {
+	if r.sent < r.limit && !p.isFinished {
 		r.cursor.advance(p, part.Next)
 	}
 	return nil
@@ -89,10 +93,7 @@ func (r *reader) writeBatch(name topic.Name, p *progress, b *batch.Batch) error 
 }
 
 func (r *reader) wanted(b *batch.Batch, record *batch.Record) bool {
-	if r.key != nil && (record.Key == nil || !bytes.Equal(record.Key, r.key)) {
-		return false
-	}
-	return !r.Session.Caller().Expired(&b.Meta, record)
+	return r.filter.Match(record) && !r.Session.Caller().Expired(&b.Meta, record)
 }
 
 // recheck checks the session and the rights again. The subscription has checked them, but a slow client can make a

@@ -23,6 +23,8 @@ const (
 
 	// silenceMax is the longest time for which an event stream sends nothing.
 	silenceMax = 15 * time.Second
+
+	progressInterval = time.Second
 )
 
 // output is the response to a read: lines, or an event stream. After the first error it writes nothing more.
@@ -35,12 +37,13 @@ type output struct {
 	buf         []byte
 	writes      int // writes to the client so far; after the first, the status is sent
 	wroteAt     time.Time
-	withoutID   int // records since the last id
+	progressAt  time.Time // when the last progress event was written, or the read began
+	withoutID   int       // records since the last id
 	err         error
 }
 
 func newOutput(w http.ResponseWriter, r *api.Request, c *cursor, eventStream bool) *output {
-	o := &output{w: w, request: r, cursor: c, eventStream: eventStream, wroteAt: time.Now()}
+	o := &output{w: w, request: r, cursor: c, eventStream: eventStream, wroteAt: time.Now(), progressAt: time.Now()}
 	o.encoder.Drain = o.drain
 	media := api.MediaNDJSON
 	if eventStream {
@@ -99,6 +102,23 @@ func (o *output) keepAlive() time.Duration {
 	o.writeID()
 	o.flush()
 	return silenceMax
+}
+
+// reportProgress sends a progress event, if one is due.
+func (o *output) reportProgress() error {
+	if o.cursor.behind == 0 || time.Since(o.progressAt) < progressInterval {
+		return nil
+	}
+
+	token, err := o.cursor.token(o.request)
+	if err != nil {
+		return err
+	}
+
+	o.progressAt = time.Now()
+	o.writeEvent(&ReadEvent{Event: "progress", Remaining: o.cursor.remaining(), Cursor: token})
+	o.flush()
+	return nil
 }
 
 func (o *output) appendID() {

@@ -131,6 +131,9 @@ func (r *reader) run() error {
 		case *protocol.Event:
 			r.onEvent(m)
 		}
+		if err == nil && r.progress {
+			err = r.out.reportProgress()
+		}
 
 		if err != nil {
 			return err

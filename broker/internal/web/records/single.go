@@ -65,8 +65,15 @@ func (p *publication) storeOne(r *batch.Record, partition int64) (*chunk, error)
 
 // Publish stores one record for a call that has the right to publish, and returns its position. It waits until this
 // node can serve the record, unless the node is far behind.
-func Publish(r *api.Request, name topic.Name, record *batch.Record) (partition uint32, offset int64, err error) {
+//
+// Unless nonce is empty, a repeat with the same nonce and the same record stores nothing again.
+func Publish(r *api.Request, name topic.Name, record *batch.Record, nonce string) (partition uint32, offset int64,
+	err error) {
 	p := &publication{Request: r, caller: r.Session.Caller(), name: name}
+	if nonce != "" {
+		p.digest = idempotency.PublishDigest(string(name), -1, batch.AppendRecord(nil, record))
+		p.key = fmt.Sprintf("%.32s %x", nonce, p.digest)
+	}
 	if err := p.resolve(); err != nil {
 		return 0, 0, rejected(err)
 	}
