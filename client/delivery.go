@@ -60,9 +60,8 @@ func (d *Delivery) Nack() { d.NackWith(NackOptions{}) }
 
 // NackOptions are the options of Delivery.NackWith.
 type NackOptions struct {
-	// Reason is the error that the program had. The group shows its first 200 bytes while the record waits. If this
-	// was the last delivery that the group allows, the dead record keeps 512 bytes. Everybody who may consume the
-	// record sees them.
+	// Reason is the error that the program had. The group keeps its first 512 bytes, or before cluster version 4 only 200
+	// while the record waits. Everybody who may consume the record sees them.
 	Reason string
 
 	// Delay is the time until the next delivery, from 0 (at once) to a year. If it is nil, the group's backoff applies.

@@ -78,6 +78,8 @@ var kinds = tableOf(
 	forwardKinds,
 	segmentKinds,
 	leaseKinds,
+	leaseOperatorKinds,
+	recordStatusKinds,
 )
 
 // tableOf builds the table of kinds. Two kinds with one number are a mistake in this package.

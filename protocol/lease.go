@@ -205,7 +205,7 @@ type GroupCount struct {
 	Members      uint64
 	InFlight     uint64
 	Redeliveries uint64 // the records in flight that have failed or were postponed before
-	BusyRanks    uint64 // has the bit 1<<rank for each rank with a record in flight; 0 from a node before release 0.4.0
+	BusyRanks    uint64 // has the bit 1<<rank for each rank that was worked on within a minute; 0 before release 0.4.0
 }
 
 func (c *GroupCount) fields(f *codec.Fields) {

@@ -55,6 +55,7 @@ func commandFrames(r *brokertest.Raw) []protocol.Message {
 		&protocol.DeadSettle{Group: "billing", Op: protocol.DeadReplay,
 			Items: []protocol.DeadItem{{ID: id, Offset: 1}}},
 		&protocol.DeadSettle{Group: "billing", Op: protocol.DeadPurge, Items: []protocol.DeadItem{{ID: id, Offset: 1}}},
+		&protocol.RecordChange{Group: "billing", Op: protocol.RecordSetAside, All: true},
 		&protocol.GroupReset{Name: "filtered", Topic: "orders", Start: protocol.StartEarliest},
 		&protocol.TokenCreate{Spec: protocol.TokenSpec{Identity: "n9", Broker: true, Hosts: []string{"n9"}}},
 		&protocol.Revoke{Entry: protocol.Revocation{

@@ -151,6 +151,9 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"listDeadLetters", of(protocol.KindDeadList, "billing"), nil, ""},
 		{"replayDeadLetters", &protocol.DeadSettle{Group: "billing", Op: protocol.DeadReplay}, nil, ""},
 		{"purgeDeadLetters", &protocol.DeadSettle{Group: "billing", Op: protocol.DeadPurge}, nil, ""},
+		{"getRecordStatus", of(protocol.KindRecordGet, "orders"), nil, ""},
+		{"retryRecords", of(protocol.KindRecordChange, "billing"), nil, ""},
+		{"setRecordsAside", &protocol.RecordChange{Group: "billing", Op: protocol.RecordSetAside, All: true}, nil, ""},
 
 		{"whoAmI", &protocol.WhoAmI{}, nil, ""},
 		{"getPolicy", &protocol.PolicyGet{}, nil, ""},

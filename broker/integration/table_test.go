@@ -75,6 +75,10 @@ func requestOf(t *testing.T, k protocol.Kind, topicName string) protocol.Message
 		return &protocol.GroupReset{Name: topicName, Start: protocol.StartEarliest, Dry: true}
 	case protocol.KindDeadList:
 		return &protocol.DeadList{Group: topicName}
+	case protocol.KindRecordGet:
+		return &protocol.RecordGet{Topic: topicName}
+	case protocol.KindRecordChange:
+		return &protocol.RecordChange{Group: topicName, Op: protocol.RecordRetry, All: true}
 	case protocol.KindDeadSettle:
 		return &protocol.DeadSettle{Group: topicName, Op: protocol.DeadReplay, Items: []protocol.DeadItem{{ID: 1}}}
 	case protocol.KindConsume:

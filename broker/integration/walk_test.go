@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"math/rand/v2"
 	"testing"
 
@@ -196,6 +197,8 @@ func (w *walker) request(k protocol.Kind) {
 		w.ask(&protocol.TopicPreview{Name: name}, code, protocol.KindTopicLoss)
 	case protocol.KindTopicGet:
 		w.ask(&protocol.TopicGet{Name: name}, code, protocol.KindTopic)
+	case protocol.KindRecordGet:
+		w.ask(&protocol.RecordGet{Topic: name, Offset: 1 << 60}, cmp.Or(code, protocol.CodeNotFound), 0)
 	case protocol.KindTopicAlter:
 		m := &protocol.TopicAlter{Name: name, Spec: protocol.TopicSpec{MaxAge: 1 << 60}}
 		if w.random.IntN(3) == 0 && (code == 0 || code == protocol.CodeNotFound) {
@@ -267,7 +270,7 @@ func (w *walker) request(k protocol.Kind) {
 		}
 		w.ask(requestOf(w.t, k, name), code, 0)
 	case protocol.KindGroupCreate, protocol.KindGroupPause, protocol.KindGroupDelete, protocol.KindGroupGet,
-		protocol.KindConsume,
+		protocol.KindConsume, protocol.KindRecordChange,
 		protocol.KindGroupAlter, protocol.KindGroupReset, protocol.KindDeadList, protocol.KindDeadSettle:
 		consumes := k == protocol.KindGroupGet || k == protocol.KindConsume || k == protocol.KindDeadList
 		if consumes || k == protocol.KindGroupDelete || k == protocol.KindGroupReset { // any text can be a Kafka group
@@ -296,6 +299,8 @@ func (w *walker) request(k protocol.Kind) {
 
 		kind := protocol.KindGroup
 		switch k {
+		case protocol.KindRecordChange:
+			kind = protocol.KindRecordsChanged
 		case protocol.KindDeadSettle:
 			kind = protocol.KindDeadRecords
 		case protocol.KindGroupDelete:

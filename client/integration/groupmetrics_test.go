@@ -32,7 +32,7 @@ func TestGroupMetrics(t *testing.T) {
 
 	want := map[string]float64{"waxwing_group_pending_records billing": 3,
 		"waxwing_group_redeliveries_total billing": 1, "waxwing_group_dead_records_total billing": 0,
-		"waxwing_group_pending_records (others)": 55}
+		"waxwing_group_pending_records g109": 5, "waxwing_group_pending_records (others)": 0}
 	for _, f := range families {
 		for _, m := range f.GetMetric() {
 			if len(m.GetLabel()) != 1 || m.GetLabel()[0].GetName() != "group" {
@@ -49,8 +49,8 @@ func TestGroupMetrics(t *testing.T) {
 				t.Errorf("%s: %v", name, m)
 			}
 		}
-		if f.GetName() == "waxwing_group_pending_records" && len(f.GetMetric()) != 101 {
-			t.Errorf("%d groups have series, want 101", len(f.GetMetric()))
+		if f.GetName() == "waxwing_group_pending_records" && len(f.GetMetric()) != 112 {
+			t.Errorf("%d groups have series, want 112", len(f.GetMetric()))
 		}
 	}
 

@@ -78,7 +78,7 @@ func TestEveryReaderGetsOldRecordsLikeNewOnes(t *testing.T) {
 			s.t.Errorf("HTTPS gets %d records", strings.Count(got, "record-"))
 		}
 		https.Do("GET", "/record?topic=events&offset=333", "").Want(200, "record-000333")
-		https.Do("GET", "/topic?name=events&q=20", "").Want(200, "record-000020")
+		https.Do("GET", "/topic?name=events&offset=20", "").Want(200, "record-000020")
 
 		s.consume(s.join("plain", client.GroupSpec{Topics: []string{"events"}}), "events", all)
 		s.consume(s.join("keyed", client.GroupSpec{Topics: []string{"events"}, Order: "key"}), "events", all)

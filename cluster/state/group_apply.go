@@ -437,6 +437,7 @@ func (gm *groupMachine) setPositions(g *Group, starts []Position, fresh bool) {
 			Dead:        c.Dead,
 			Replays:     c.Replays,
 			Skipped:     c.Skipped,
+			recentLoss:  c.recentLoss,
 			start:       min(c.start, floor),
 			parked:      sparseWithout(c.parked, c.edit, floor, part.next),
 			replays:     sparseWithout(c.replays, c.edit, floor, part.next),
@@ -482,6 +483,7 @@ func (gm *groupMachine) flushCursors() {
 	for key, c := range gm.changedCursors {
 		at := key.treeKey()
 		old, _ := btree.Get(&gm.cursors, at)
+		gm.noteLoss(old, c)
 		btree.Set(&gm.cursors, at, c)
 		gm.indexDeaths(key, old, c)
 		gm.m.usage.replaceCursor(key, old, c)

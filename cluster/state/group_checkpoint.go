@@ -25,6 +25,7 @@ const (
 	skipCountsTag = 9 // the SkipCounts, from cluster version 2 on
 
 	interruptedTag = 10 // a record that a worker has started and released, from cluster version 4 on
+	recentLossTag  = 11 // from cluster version 4 on
 )
 
 // settledItemBytes is the size at which an item of settled ranges ends, and the next one begins.
@@ -96,7 +97,7 @@ func (a *Attempt) fields(f *codec.Fields) {
 	codec.Uint(f, &a.Count)
 	f.Require(a.Count > 0, codec.ErrRange)
 	codec.UintMax(f, &a.DueMs, timeMsMax+DelayMsMax)
-	codec.Str(f, &a.Reason, retryReasonBytesMax)
+	codec.Str(f, &a.Reason, reasonBytesMax)
 
 	// A record that was never postponed has the item of cluster version 1.
 	if a.Postponed > 0 || f.Reading() && !f.Missing() {
@@ -124,6 +125,9 @@ func (c *Cursor) writeItems(w *chunkWriter, key cursorKey) {
 	w.add(c.item(&key))
 	if c.Skipped != (SkipCounts{}) {
 		w.add(c.Skipped.item)
+	}
+	if c.recentLoss.records > 0 {
+		w.add(c.recentLoss.item)
 	}
 
 	// Settled ranges and replays come first. Restore checks each later item against Cursor.Settled, which depends on both.

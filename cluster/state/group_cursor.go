@@ -18,7 +18,8 @@ type Cursor struct {
 	Dead     uint64 // records that became dead letters or were parked
 	Replays  uint64 // dead records that were replayed
 
-	Skipped SkipCounts // from cluster version 2 on
+	Skipped    SkipCounts // from cluster version 2 on
+	recentLoss recentLoss // from cluster version 4 on
 
 	start       topic.Offset           // where the group started; it never got the records below
 	base        topic.Offset           // the offset of bit 0 of acked; AckFloor-base fits in 32 bits
@@ -73,6 +74,9 @@ type ParkedRecord struct {
 
 // settledAheadMax is how far above the ack floor a record can be settled. The bitmap has only 32-bit positions.
 const settledAheadMax = 1 << 31
+
+// Start returns the offset at which the group has started. It never got the records below.
+func (c *Cursor) Start() topic.Offset { return c.start }
 
 // Settled reports whether a record needs no delivery any more.
 func (c *Cursor) Settled(at topic.Offset) bool { return c.settledOnce(at) && !c.isReplay(at) }

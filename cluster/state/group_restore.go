@@ -48,6 +48,9 @@ func (gm *groupMachine) readTaggedGroupItem(r *restorer, c *codec.Cursor, tag ui
 		return checkpointError("an item with tag %d comes before the first cursor", tag)
 	case tag == skipCountsTag:
 		return gm.readSkipCounts(r, c)
+	case tag == recentLossTag && r.groups.cursor.recentLoss.records == 0:
+		read(c, r.groups.cursor.recentLoss.item)
+		return nil
 	case tag == settledTag:
 		return gm.readSettled(r, c)
 	}

@@ -4,6 +4,7 @@ import (
 	"math"
 
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -35,8 +36,16 @@ const (
 // Delays reports whether the records stay unsettled, and are delivered again after Settlement.DelayMs.
 func (op SettleOp) Delays() bool { return op == SettleRetry || op == SettlePostpone }
 
-// retryReasonBytesMax is how much is kept of the reason for a retry.
-const retryReasonBytesMax = 200
+// longReasonsSince is the first cluster version that keeps as much of a retry's reason as of a dead record's.
+const longReasonsSince format.ClusterVersion = 4
+
+// RetryReasonBytesMax returns the longest Settlement.Reason that all nodes can decode.
+func (v *View) RetryReasonBytesMax() int {
+	if v.clusterVersion < longReasonsSince {
+		return 200
+	}
+	return reasonBytesMax
+}
 
 // Settlement says how the deliveries of a range of records ended.
 type Settlement struct {
@@ -66,7 +75,7 @@ func (s *Settlement) fieldsUpTo(f *codec.Fields, lastOp SettleOp) {
 		f.Require(s.Count == 1, codec.ErrCount)
 	case SettleRetry, SettlePostpone:
 		codec.UintMax(f, &s.DelayMs, DelayMsMax)
-		f.Text(&s.Reason, retryReasonBytesMax)
+		f.Text(&s.Reason, reasonBytesMax)
 		f.Require(s.Count <= countMax, codec.ErrCount) // A retry stores state for each record of its range.
 	case SettleDead:
 		if f.Reading() {

@@ -56,18 +56,6 @@ func (v *View) Cursor(g GroupID, id topic.PartitionID) (c *Cursor, ok bool) {
 	return c.trimmed(part.Low), true
 }
 
-// LostLately returns the part of Cursor.Lost that retention has deleted since the group's last settlement in a
-// partition.
-func (v *View) LostLately(g GroupID, id topic.PartitionID) uint64 {
-	stored, ok := btree.Get(&v.cursors, cursorKey{id, g}.treeKey())
-	if !ok {
-		stored = &Cursor{}
-	}
-
-	part, _ := v.Partition(id)
-	return stored.trimmed(part.Low).Lost - stored.Lost
-}
-
 // PartitionOffsets are some offsets of one partition, in order.
 type PartitionOffsets struct {
 	Partition topic.PartitionID

@@ -207,6 +207,22 @@ func (v *scheduleView) FirstScheduled(targets map[topic.PartitionID]bool, limit 
 	return list
 }
 
+// OverdueFor counts the scheduled records for a partition that were due and could not be published. They are tried
+// again soon, so it looks only at the limit records that are tried first.
+func (v *scheduleView) OverdueFor(target topic.PartitionID, limit int) (overdue uint64) {
+	for s := range v.scheduleOf(target) {
+		if s.Postponed != "" {
+			overdue++
+		}
+
+		limit--
+		if limit == 0 {
+			break
+		}
+	}
+	return overdue
+}
+
 // Due returns at most limit records that are due at the log time nowMs, the earliest first. If more are due, their
 // publishers take turns, so that the backlog of one does not delay the others.
 func (v *scheduleView) Due(nowMs int64, limit int) (list []*Scheduled) {

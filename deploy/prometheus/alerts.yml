@@ -442,14 +442,17 @@ groups:
 
       # Only the leader exports the troubles. With last_over_time, an election or a failed scrape restarts no alert.
       - alert: WaxwingGroupLosingJobs
-        expr: max by (namespace, job, group) (last_over_time(waxwing_group_trouble{trouble="losing jobs"}[2m])) > 0
+        # The counter also has a Kafka group's loss, whose trouble ends with its next commit.
+        expr: >-
+          max by (namespace, job, group) (last_over_time(waxwing_group_trouble{trouble="losing jobs"}[2m])) > 0
+          or max by (namespace, job, group) (increase(waxwing_group_lost_records_total[1h])) > 0
         labels: {severity: critical}
         annotations:
           summary: "The group {{ $labels.group }} is losing jobs"
           description: >-
             Retention, a purge or erasure has deleted jobs that the group had not finished. `waxwing group show GROUP`
             says how many. Add workers, or raise the topic's limits with `waxwing topic alter`. The alert ends an hour
-            after the last loss, or after a day if the group has finished no job since.
+            after the group has gone on, or was reset.
 
       - alert: WaxwingGroupFailing
         expr: max by (namespace, job, group) (last_over_time(waxwing_group_trouble{trouble="failing"}[2m])) > 0
@@ -458,9 +461,9 @@ groups:
         annotations:
           summary: "The group {{ $labels.group }} is failing"
           description: >-
-            Most of its recent deliveries have failed. Read the errors with `waxwing group show GROUP`, and repair the
-            worker or what it calls. To give up on a job that never succeeds, set `--max-deliver` and `--dead-letter`
-            with `waxwing group alter`.
+            Some jobs have failed more than once. Read the errors with `waxwing group show GROUP`, and repair the worker
+            or what it calls. To give up on a job that never succeeds, use `waxwing record set-aside`, or set
+            `--max-deliver` and `--dead-letter` with `waxwing group alter`.
 
       - alert: WaxwingGroupStalled
         expr: max by (namespace, job, group) (last_over_time(waxwing_group_trouble{trouble="stalled"}[2m])) > 0

@@ -509,11 +509,14 @@ tests:
       - {series: 'waxwing_group_trouble{job="waxwing", group="g5", trouble="dead jobs"}', values: 1x7}
       - {series: 'waxwing_group_trouble{job="waxwing", group="short", trouble="failing"}', values: 0x3 1x3}
       - {series: 'waxwing_group_trouble{job="waxwing", group="well", trouble="dead jobs"}', values: 0x7}
+      - {series: 'waxwing_group_lost_records_total{job="waxwing", group="kafka"}', values: 0x2 9 0x3}
+      - {series: 'waxwing_group_lost_records_total{job="waxwing", group="well"}', values: 9x7}
     promql_expr_test:
       - expr: *firing
         eval_time: 6m
         exp_samples:
           - {labels: '{alertname="WaxwingGroupLosingJobs", job="waxwing", group="g0"}', value: 1}
+          - {labels: '{alertname="WaxwingGroupLosingJobs", job="waxwing", group="kafka"}', value: 1}
           - {labels: '{alertname="WaxwingGroupFailing", job="waxwing", group="g1"}', value: 1}
           - {labels: '{alertname="WaxwingGroupStalled", job="waxwing", group="g2"}', value: 1}
           - {labels: '{alertname="WaxwingGroupWithoutWorker", job="waxwing", group="g3"}', value: 1}

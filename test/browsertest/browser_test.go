@@ -25,7 +25,7 @@ type browser struct {
 }
 
 // newBrowser starts Chromium. Exceptions and violations of the content security policy fail the test.
-func newBrowser(t *testing.T) *browser {
+func newBrowser(t *testing.T, options ...chromedp.ExecAllocatorOption) *browser {
 	program, err := exec.LookPath("chromium")
 	if err != nil {
 		t.Skip("this test needs the Debian package chromium")
@@ -34,7 +34,8 @@ func newBrowser(t *testing.T) *browser {
 	var console sync.WaitGroup
 	t.Cleanup(console.Wait)
 
-	ctx, stop := chromedp.NewExecAllocator(t.Context(), append(chromedp.DefaultExecAllocatorOptions[:],
+	options = append(chromedp.DefaultExecAllocatorOptions[:], options...)
+	ctx, stop := chromedp.NewExecAllocator(t.Context(), append(options,
 		chromedp.ExecPath(program), chromedp.NoSandbox, chromedp.DisableGPU,
 		chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"))...)
 	t.Cleanup(stop)

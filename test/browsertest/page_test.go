@@ -114,8 +114,7 @@ func useForms(b *browser, url string) {
 	fill("body", "money back")
 	b.audit("publish", nil)
 	b.load(click("button.primary"))
-	b.check(`$("[name=by]").value = "body"`)
-	b.load(chromedp.SendKeys(chromedp.CSS("#search"), "back"+kb.Enter))
+	b.load(chromedp.SendKeys(chromedp.CSS("[name=text]"), "back"+kb.Enter))
 	b.check(`$(".records").textContent.includes("money back")`)
 
 	b.open(url + "topic?name=orders.eu")

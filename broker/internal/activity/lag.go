@@ -22,15 +22,16 @@ type LagMeter struct {
 // Lag is the sum of group.Lag over the partitions of a group.
 type Lag struct {
 	group.Lag
-	Ranks    []group.Lag // as in group.Sample
-	Losses   group.Losses
-	Excluded bool // LagMeter.Include has left out a topic
-	Complete bool // the meter had enough steps left
+	Expired  []topic.PartitionID // the partitions whose backlog begins with expired records
+	Excluded bool                // LagMeter.Include has left out a topic
+	Complete bool                // the meter had enough steps left
 }
 
 func (l *Lag) addPartition(id topic.PartitionID, part group.Lag) {
 	l.Add(part)
-	l.Losses.Add(id, part)
+	if part.Expires && part.Skippable > 0 {
+		l.Expired = append(l.Expired, id)
+	}
 }
 
 // LagsOf returns the lags of many groups, in their order. It sets Steps itself.
@@ -69,28 +70,19 @@ func (m *LagMeter) LagsOf(groups []group.Any) []Lag {
 
 // Lag returns the lag of a native group.
 func (m *LagMeter) Lag(g *state.Group) (lag Lag) {
-	if len(g.Spec.Ranks) > 0 {
-		lag.Ranks = make([]group.Lag, len(g.Spec.Ranks)+1)
-	}
-
 	m.View.TopicsWithin(&g.Spec, &m.Steps, func(t *state.Topic) bool {
 		if !m.Include(t.Name) {
 			lag.Excluded = true
 			return true
 		}
 
-		rank := g.Spec.RankOf(t.Name)
 		for _, id := range t.Partitions {
 			m.Steps--
 			if m.Steps <= 0 {
 				return false
 			}
 
-			part := m.Reader.Native(g, id)
-			lag.addPartition(id, part)
-			if lag.Ranks != nil {
-				lag.Ranks[rank].Add(part)
-			}
+			lag.addPartition(id, m.Reader.Native(g, id))
 		}
 		return true
 	})

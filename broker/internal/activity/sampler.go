@@ -127,7 +127,7 @@ func appended(log *tier.Log, t *state.Topic) (bytes uint64) {
 	return bytes
 }
 
-// sampleGroups adds to the history of each group, and returns the sum of their lags.
+// sampleGroups returns the sum of the lags of all groups, and has their expired jobs skipped.
 func sampleGroups(view *state.View, coordinators *group.Coordinators) (total group.Lag) {
 	var groups []group.Any
 	for g := range view.Groups("") {
@@ -137,19 +137,13 @@ func sampleGroups(view *state.View, coordinators *group.Coordinators) (total gro
 		groups = append(groups, group.Any{Kafka: g})
 	}
 
-	// A record can expire and be deleted before the next sample, even more so if that is late. It is no lost job.
 	reader := coordinators.LagReader(view)
-	reader.Foresight = 2 * interval
-
 	meter := LagMeter{View: view, Reader: reader, Include: func(topic.Name) bool { return true }}
-	samples := make([]group.Sample, len(groups))
 	for i, lag := range meter.LagsOf(groups) {
-		samples[i] = group.Sample{Group: groups[i], Lag: lag.Lag, Ranks: lag.Ranks, Losses: lag.Losses,
-			Complete: lag.Complete}
 		total.Add(lag.Lag)
+		if g := groups[i].Native; g != nil {
+			coordinators.SkipExpiredJobs(reader, g, lag.Expired)
+		}
 	}
-
-	coordinators.Observe(samples)
-	coordinators.SkipExpiredJobs(view, samples)
 	return total
 }

@@ -51,6 +51,7 @@ type coordinator struct {
 	// Guarded by mu. The coordinator's memory is charged to one identity; see memory.go.
 	payer     identity.Principal // the identity for which the loop was started
 	share     Share              // the payer's memory account; nil until the loop is started
+	startedAt time.Time          // when the loop was started
 	charged   int                // the bytes that are charged to the payer
 	spare     int                // the bytes that the table may still use for records
 	overdrawn bool               // whether the payer uses more than its share
@@ -196,6 +197,7 @@ func (c *coordinator) startLocked(payer identity.Principal) {
 	c.idleUntil = time.Time{}
 	if c.share == nil {
 		c.payer, c.share = payer, c.options.Share(payer)
+		c.startedAt = time.Now()
 		c.all.work.Go(c.loop)
 	}
 	c.signal()

@@ -61,8 +61,7 @@ type Coordinators struct {
 	link       atomic.Pointer[leaderLink] // nil while no link is open
 
 	lagScans  lagScans
-	histories atomic.Pointer[map[historyKey]history] // Observe replaces the map, and nobody changes it.
-	termStart atomic.Pointer[termStart]              // nil while no lease of an earlier leader can be claimed
+	termStart atomic.Pointer[termStart] // nil while no lease of an earlier leader can be claimed
 
 	mu      sync.Mutex
 	closed  bool                           // Guarded by mu.
@@ -74,7 +73,6 @@ type Coordinators struct {
 // New makes the coordinators of a node.
 func New(o Options) *Coordinators {
 	c := &Coordinators{options: o, reached: make(chan struct{}), lagScans: lagScans{byKey: map[lagPosition]lagScan{}}}
-	c.histories.Store(&map[historyKey]history{})
 	c.connector = peer.NewReconnector(peer.ReconnectorOptions{Target: c.linkTarget, Serve: c.serveLeaderLink,
 		Dial: func(ctx context.Context, to peer.Node) (*peer.Conn, error) {
 			return o.Replica.OpenLink(ctx, to, protocol.PeerGroup)

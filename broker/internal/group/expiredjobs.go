@@ -5,28 +5,24 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// SkipExpiredJobs lets the leader settle the expired jobs of groups that have no worker. A queue would otherwise keep
-// them without bound, because they fill no limit, and nothing would count them. samples are those of view.
-func (c *Coordinators) SkipExpiredJobs(view *state.View, samples []Sample) {
-	reader := c.LagReader(view)
-	for i := range samples {
-		s := &samples[i]
-		g := s.Group.Native
-		if g == nil || !s.Lag.Expires || len(g.Spec.Filters) > 0 || !c.isIdleHere(g.ID) {
-			continue
-		}
+// SkipExpiredJobs lets the leader settle the expired jobs of a group that has no worker. A queue would otherwise keep
+// them without bound, because they fill no limit. In any topic they would count as lost once retention deletes them.
+// partitions are those in which the reader has found records to skip.
+func (c *Coordinators) SkipExpiredJobs(reader *LagReader, g *state.Group, partitions []topic.PartitionID) {
+	if len(g.Spec.Filters) > 0 || !c.isIdleHere(g.ID) {
+		return
+	}
 
-		command := state.SettleSkipped{Group: g.Name, ID: g.ID, Resets: g.Resets}
-		for id := range s.Losses {
-			if jobs, ok := c.firstExpiredJobs(reader, g, id); ok && len(command.Items) < state.SettleItemsMax {
-				command.Items = append(command.Items, jobs)
-			}
+	command := state.SettleSkipped{Group: g.Name, ID: g.ID, Resets: g.Resets}
+	for _, id := range partitions {
+		if jobs, ok := c.firstExpiredJobs(reader, g, id); ok && len(command.Items) < state.SettleItemsMax {
+			command.Items = append(command.Items, jobs)
 		}
+	}
 
-		if len(command.Items) > 0 {
-			// After a failure, the next sample finds the same jobs.
-			c.options.Replica.Propose(state.Encode(&command), func(state.Result, uint64, error) {})
-		}
+	if len(command.Items) > 0 {
+		// After a failure, the next sample finds the same jobs.
+		c.options.Replica.Propose(state.Encode(&command), func(state.Result, uint64, error) {})
 	}
 }
 
@@ -37,14 +33,9 @@ func (c *Coordinators) isIdleHere(id state.GroupID) bool {
 	return c.term != 0 && c.byGroup[id] == nil
 }
 
-// firstExpiredJobs returns the acknowledgement of the expired jobs at the front of a queue's partition.
+// firstExpiredJobs returns the acknowledgement of the expired jobs at the front of a partition.
 func (c *Coordinators) firstExpiredJobs(reader *LagReader, g *state.Group,
 	id topic.PartitionID) (_ state.Settlement, ok bool) {
-	part, _ := reader.view.Partition(id)
-	if reader.view.Attachment(part.Topic, g.Name) == nil {
-		return state.Settlement{}, false
-	}
-
 	// A worker may be running a job that it got from an earlier leader, or over HTTPS.
 	cursor, _ := reader.view.Cursor(g.ID, id)
 	if start := c.termStart.Load(); start != nil && cursor.AckFloor < start.view.Stable(id) {

@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"maps"
 	"sync"
 	"time"
 
@@ -45,16 +46,19 @@ type Lag struct {
 	Expires   bool   // whether a record has a time to live, so that the lag can change while the state does not
 	Skippable uint64 // the unreadable offsets before the oldest record, as far as they were read
 
-	// These count what has become of earlier records. They are zero if the Viewer may not see the group's work.
-	Finished   uint64 // acknowledged by a worker; of a Kafka group, the committed offset
-	Failed     uint64 // deliveries that have failed, including the last one of a dead record
+	Failing    uint64 // how many of the records have failed more than once; at least so many
 	Lost       uint64 // as in state.Cursor; of a Kafka group, the deleted records after its commit
-	LostLately uint64 // as in state.View.LostLately
+	LostLately uint64 // as in state.View.LostLately; of a Kafka group, the same as Lost
+	Overdue    uint64 // scheduled records that were due and could not be published; at least so many
+
+	// Aged counts by rank the records that are no retries, in the partitions whose oldest record has waited for so long
+	// that the group may be stalled. It is never changed, because copies share it.
+	Aged map[int]uint64
 
 	CommittedMs int64 // the log time of the last commit of a Kafka group
 }
 
-// Add adds the lag of another partition. Origin, Skippable and LostLately stay as they are.
+// Add adds the lag of another partition. Origin and Skippable stay as they are.
 func (l *Lag) Add(part Lag) {
 	l.Records += part.Records
 	l.Retries += part.Retries
@@ -64,10 +68,26 @@ func (l *Lag) Add(part Lag) {
 
 	l.Expires = l.Expires || part.Expires
 
-	l.Finished += part.Finished
-	l.Failed += part.Failed
+	l.Failing += part.Failing
 	l.Lost += part.Lost
+	l.LostLately += part.LostLately
+	l.Overdue += part.Overdue
 	l.CommittedMs = max(l.CommittedMs, part.CommittedMs)
+
+	if len(part.Aged) > 0 {
+		sum := maps.Clone(part.Aged)
+		for rank, records := range l.Aged {
+			sum[rank] += records
+		}
+		l.Aged = sum
+	}
+}
+
+// noteAge sets Aged, if records other than retries wait and the oldest record is older than patience.
+func (l *Lag) noteAge(rank int, nowMs int64, patience time.Duration) {
+	if l.Records > l.Retries && l.OldestMs != 0 && nowMs-l.OldestMs >= patience.Milliseconds() {
+		l.Aged = map[int]uint64{rank: l.Records - l.Retries}
+	}
 }
 
 // LagReader measures lag in one view, and reads only a limited amount to do so. Each offset that it has not read counts
@@ -75,9 +95,6 @@ func (l *Lag) Add(part Lag) {
 type LagReader struct {
 	// ManyGroups lets the reader find the age of far more positions than it can count exactly.
 	ManyGroups bool
-
-	// Foresight lets Lag.Skippable include the records that will expire within this time.
-	Foresight time.Duration
 
 	// Viewer is who gets the result. With the zero value, all filters apply.
 	Viewer Viewer
@@ -124,7 +141,6 @@ type lagPosition struct {
 	floor     topic.Offset
 	group     *state.Group // nil unless the group has filters, retries or settled records above floor
 	settled   uint64       // the number of settled records above floor
-	isAhead   bool         // whether the scan takes the time to be LagReader.Foresight later
 
 	skipsLetters bool // whether the scan applies SkipsDeadLetter
 
@@ -205,34 +221,37 @@ func (r *LagReader) Native(g *state.Group, id topic.PartitionID) Lag {
 		lag = r.measure(at, cursor)
 	}
 
-	if lag.Expires && r.Foresight > 0 {
-		lag.Skippable = max(lag.Skippable, r.skippableSoon(at, cursor))
-	}
-
 	lag.Records += uint64(cursor.PendingReplayCount())
 	lag.Retries = uint64(cursor.RetryCount())
 
-	// A replayed record is settled twice, and the second time only when it is no longer pending.
-	settled := uint64(cursor.AckFloor) + at.settled + minus(cursor.Replays, uint64(cursor.PendingReplayCount()))
-	skipped := cursor.Skipped.Expired + cursor.Skipped.Filtered + cursor.Skipped.Removed
-	lag.Finished = minus(settled, cursor.Dead+cursor.Lost+skipped)
-	lag.Failed = cursor.Retries + cursor.Dead
+	lag.Failing = countFailing(cursor)
+	lag.Overdue = r.view.OverdueFor(id, countedMax)
+	lag.noteAge(g.Spec.RankOf(p.Topic), r.nowMs, stalledAfter)
 
 	lag.Lost = cursor.Lost
 	if lag.Lost > 0 {
-		lag.LostLately = r.view.LostLately(g.ID, id)
+		lag.LostLately = r.view.LostLately(g.ID, id, r.nowMs)
 	}
 	return lag
 }
 
-// skippableSoon returns what Lag.Skippable will be after r.Foresight, if only the time changes.
-func (r *LagReader) skippableSoon(position lagPosition, cursor *state.Cursor) uint64 {
-	nowMs := r.nowMs
-	defer func() { r.nowMs = nowMs }()
+// countedMax limits the retries and the scheduled records that one measurement looks at in a partition.
+const countedMax = 1_000
 
-	r.nowMs += r.Foresight.Milliseconds()
-	position.isAhead = true
-	return r.measure(position, cursor).Skippable
+// countFailing counts the records that have failed more than once. Single failures are normal in a busy group.
+func countFailing(cursor *state.Cursor) (failing uint64) {
+	seen := 0
+	for _, a := range cursor.Attempts() {
+		if a.Counted(a.Count) > 1 && !a.LastPostponed {
+			failing++
+		}
+
+		seen++
+		if seen == countedMax {
+			break
+		}
+	}
+	return failing
 }
 
 // Kafka returns the lag of a Kafka group behind one of its offsets.
@@ -240,16 +259,13 @@ func (r *LagReader) Kafka(o *state.CommittedOffset) Lag {
 	cursor := r.view.KafkaCursor(o)
 	lag := r.measure(lagPosition{partition: o.Partition, settled: cursor.SettledCount()}, cursor)
 	lag.CommittedMs = o.TimeMs()
-	if lag.CommittedMs == 0 { // The group has not committed in this partition.
-		return lag
-	}
+	lag.noteAge(0, r.nowMs, kafkaStalledAfter)
 
+	// A negative offset asks for the start or the end of the partition. A single missing offset is often the end of a
+	// transaction, which some clients do not commit.
 	p, _ := r.view.Partition(o.Partition)
-	lag.Finished = uint64(o.Offset)
-	lag.Lost = uint64(max(p.Low-o.Offset, 0))
-
-	// A single offset is often the end of a transaction, which some clients do not commit.
-	if lag.Lost > 1 {
+	if lag.CommittedMs != 0 && o.Offset >= 0 && p.Low-o.Offset > 1 {
+		lag.Lost = uint64(p.Low - o.Offset)
 		lag.LostLately = lag.Lost
 	}
 	return lag

@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"math"
 	"slices"
 	"time"
 
@@ -82,7 +83,7 @@ func (c *Coordinators) localCounts(ids []uint64) protocol.Message {
 		if !leads {
 			return errNotCoordinator.Message()
 		}
-		if jobs := erased[state.GroupID(id)]; time.Since(jobs.LastAt) < lossShownFor {
+		if jobs := erased[state.GroupID(id)]; time.Since(jobs.LastAt) < state.LossRecentFor {
 			answer.Erased = append(answer.Erased, protocol.GroupErased{ID: id, Jobs: jobs.Last})
 		}
 		if coord == nil {
@@ -112,6 +113,13 @@ func (c *coordinator) count() (_ protocol.GroupCount, attended bool) {
 	running := c.share != nil && c.closed == nil
 	attended = running && (c.idleUntil.IsZero() || time.Since(c.idleSince) < attendedFor)
 
+	// The workers of a new coordinator have had no time yet, and after an election they wait for each other's claims.
+	activeSince := time.Now().Add(-stalledAfter)
+	busyRanks := c.table.BusyRanks(activeSince)
+	if c.startedAt.After(activeSince) {
+		busyRanks = math.MaxUint64
+	}
+
 	return protocol.GroupCount{ID: uint64(c.id), Members: uint64(members), InFlight: uint64(c.table.InFlight()),
-		Redeliveries: uint64(c.table.Redeliveries()), BusyRanks: c.table.BusyRanks()}, attended
+		Redeliveries: uint64(c.table.Redeliveries()), BusyRanks: busyRanks}, attended
 }

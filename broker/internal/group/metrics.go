@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	groupSeries = 100        // how many groups get series of their own
+	groupSeries = 4_000      // how many groups get series of their own
 	otherGroups = "(others)" // the label for the sum of all other groups, and for a Kafka group with that ID
 )
 
@@ -70,6 +70,8 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 	for label, f := range m.figures(leads) {
 		if leads {
 			ch <- prometheus.MustNewConstMetric(m.inFlight, prometheus.GaugeValue, float64(f.inFlight), label)
+		}
+		if leads && f.times.count > 0 { // Otherwise the buckets would be half of an idle group's series.
 			ch <- prometheus.MustNewConstHistogram(m.times, f.times.count, f.times.seconds, f.times.cumulated(), label)
 		}
 		if f.leftOut {
@@ -97,7 +99,9 @@ func (m *groupMetrics) Collect(ch chan<- prometheus.Metric) {
 // figures returns the values of all groups, by label.
 func (m *groupMetrics) figures(leads bool) map[string]*groupFigures {
 	view := m.coordinators.options.Replica.View()
-	s := newScrape(m.coordinators.LagReader(view))
+	reader := m.coordinators.LagReader(view)
+	reader.ManyGroups = true
+	s := newScrape(reader)
 	s.measure()
 
 	for _, g := range s.measured {
@@ -127,10 +131,10 @@ func (m *groupMetrics) figures(leads bool) map[string]*groupFigures {
 	return s.figures
 }
 
-// lostBy returns how many records a group has lost. The state has no such count for a Kafka group.
+// lostBy returns how many records a group has lost. For a Kafka group, the count falls to 0 with its next commit.
 func (m *groupMetrics) lostBy(g *measuredGroup) uint64 {
 	if g.Kafka != nil {
-		return m.coordinators.historyOf(g.Any).lostTotal
+		return g.lag.Lost
 	}
 	return g.lag.Lost + m.coordinators.options.Replica.ErasedJobs()[g.Native.ID].Total
 }

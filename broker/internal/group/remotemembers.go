@@ -3,6 +3,7 @@ package group
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -107,6 +108,11 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 		if member := r.members[m.Sub]; member != nil {
 			member.Demand(m)
 		}
+	case *protocol.LeaseFind:
+		find := protocol.LeaseFind{ID: m.ID, Offset: m.Offset, Groups: slices.Clone(m.Groups)} // The link reuses m.
+		r.answerLater(id, ErrUnreachable.Message(), func() protocol.Message { return r.coordinators.findLocalLeases(&find) })
+	case *protocol.LeaseOperate:
+		r.coordinators.operate(m, func(a *protocol.Settled, fail *apierror.Error) { r.reply(id, a, fail) })
 	case *protocol.LeaseCount:
 		r.count(id, m)
 	case *protocol.GroupGet:

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
+	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -320,6 +321,12 @@ func (c *coordinator) proposeOne(by identity.Principal, spki [32]byte, items []s
 func (c *coordinator) encodeSettlements(by identity.Principal, spki [32]byte, items []state.Settlement) []byte {
 	if countsSkipped(items) {
 		return state.Encode(&state.SettleSkipped{Group: c.name, ID: c.id, Resets: c.resets, Items: items})
+	}
+
+	// A node of an earlier release cannot decode a longer reason.
+	reasonBytesMax := c.options.Replica.View().RetryReasonBytesMax()
+	for i := range items {
+		items[i].Reason = codec.CutText(items[i].Reason, reasonBytesMax)
 	}
 
 	settle := state.Settle{Group: c.name, ID: c.id, Resets: c.resets, By: string(by), SPKI: spki,

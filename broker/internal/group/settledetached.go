@@ -31,6 +31,22 @@ var errNotHeld = apierror.Rejected(protocol.CodeConflict,
 // coordinator is moving to another node, it tries again for up to AnswerTimeout.
 func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer,
 	m *protocol.TakeSettle) (*protocol.TakeSettled, *apierror.Error) {
+	return askCoordinator(ctx, c, client,
+		func(link *leaderLink, revocationVer uint64, done func(*protocol.TakeSettled, *apierror.Error)) {
+			forward := &protocol.PeerTakeSettle{RevocationVer: revocationVer, Principal: string(client.Principal),
+				SPKI: client.SPKI, Group: m.Group, Items: m.Items}
+			if link != nil {
+				link.settleDetached(forward, done)
+			} else {
+				c.settleDetached(forward, done)
+			}
+		})
+}
+
+// askCoordinator sends a request of a client that is no member, and waits for the result. link is nil on the leader.
+// While the coordinator is moving to another node, askCoordinator tries again for up to AnswerTimeout.
+func askCoordinator[T any](ctx context.Context, c *Coordinators, client *identity.Peer,
+	send func(link *leaderLink, revocationVer uint64, done func(T, *apierror.Error))) (none T, _ *apierror.Error) {
 	ctx, cancel := context.WithTimeout(ctx, AnswerTimeout)
 	defer cancel()
 
@@ -42,27 +58,19 @@ func (c *Coordinators) SettleDetached(ctx context.Context, client *identity.Peer
 
 		// The version is read before the client is checked again. So the leader can rely on the client having passed at least
 		// the revocations of that version.
-		forward := &protocol.PeerTakeSettle{RevocationVer: c.options.Authority.Version().Revocations,
-			Principal: string(client.Principal), SPKI: client.SPKI, Group: m.Group, Items: m.Items}
+		revocationVer := c.options.Authority.Version().Revocations
 		if err := c.options.Identity.Recheck(client); err != nil {
-			return nil, apierror.FromIdentity(err)
+			return none, apierror.FromIdentity(err)
 		}
 
-		answer, fail := Await(ctx, func(done func(*protocol.TakeSettled, *apierror.Error)) {
-			if link != nil {
-				link.settleDetached(forward, done)
-			} else {
-				c.settleDetached(forward, done)
-			}
-		})
-
 		// An unknown outcome is not retried: the loop could end with ErrUnreachable, which says that nothing was settled.
+		response, fail := Await(ctx, func(done func(T, *apierror.Error)) { send(link, revocationVer, done) })
 		if fail == nil || fail == ErrNoAnswer || !Moved(fail) {
-			return answer, fail
+			return response, fail
 		}
 	}
 
-	return nil, ErrUnreachable
+	return none, ErrUnreachable
 }
 
 // Await sends a request to a coordinator and waits for the answer. Every unknown outcome is ErrNoAnswer.

@@ -2,6 +2,8 @@ package group
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,9 +13,6 @@ import (
 )
 
 const (
-	// failureShownFor is how long a group counts as failing after its last failure, if no job waits for a retry.
-	failureShownFor = 2 * time.Minute
-
 	// stalledAfter is how long jobs may wait while the workers hold none.
 	stalledAfter = time.Minute
 
@@ -33,7 +32,7 @@ type Facts struct {
 	Dead   uint64
 	Leases *LeaseCounts // nil if the leader has not answered
 
-	// The history covers all topics of a group, so it is used only for somebody who may see the work in all of them.
+	// The leader's counts cover all topics of a group, so they are used only for somebody who may see the work in all.
 	SeesAllWork bool
 
 	SeesDeadLetters bool // whether that somebody may use the dead-letter topic
@@ -42,10 +41,7 @@ type Facts struct {
 // Troubles returns what is wrong with a group, in the order of protocol.TroubleKinds. It is the only place that judges
 // groups. The facts must come from the view.
 func (c *Coordinators) Troubles(view *state.View, facts *Facts) (troubles []protocol.GroupTrouble) {
-	j := &judge{Facts: facts, coordinators: c, view: view, now: time.Now()}
-	if facts.SeesAllWork {
-		j.history = c.historyOf(facts.Group)
-	}
+	j := &judge{Facts: facts, coordinators: c, view: view}
 
 	for _, check := range []func() *protocol.GroupTrouble{j.losingJobs, j.failing, j.stalled, j.noWorker,
 		j.noDeadLetters, j.deadJobs} {
@@ -61,12 +57,10 @@ type judge struct {
 	*Facts
 	coordinators *Coordinators
 	view         *state.View
-	history      history
-	now          time.Time
 }
 
 func (j *judge) losingJobs() *protocol.GroupTrouble {
-	deleted := j.history.shownLoss(j.now)
+	deleted := j.Lag.LostLately
 	erased := uint64(0)
 	if j.SeesAllWork && j.Leases != nil && j.Group.Native != nil {
 		erased = j.Leases.erased[j.Group.Native.ID]
@@ -76,6 +70,9 @@ func (j *judge) losingJobs() *protocol.GroupTrouble {
 	switch {
 	case deleted > 0:
 		trouble.Text = fmt.Sprintf("Retention or a purge has deleted %s that the group had not finished.", jobs(deleted))
+		if g := j.Group.Native; g != nil && len(g.Spec.Filters) > 0 {
+			trouble.Text += " Its filters may have left some of them out."
+		}
 		trouble.Next = "Add workers, or raise the topic's limits with 'waxwing topic alter'."
 		if j.isPaused() {
 			trouble.Next = fmt.Sprintf("Run 'waxwing group resume %s', or raise the topic's limits with "+
@@ -92,85 +89,70 @@ func (j *judge) losingJobs() *protocol.GroupTrouble {
 }
 
 func (j *judge) failing() *protocol.GroupTrouble {
-	if j.history.excessFailures < failingFrom || j.isPaused() {
+	if j.Lag.Failing == 0 || j.isPaused() {
 		return nil
 	}
-
-	// A retry that is running may be a long job whose first worker was stopped.
-	waiting := minus(j.Lag.Retries, j.leases().Redeliveries)
-	if waiting == 0 && j.now.Sub(j.history.failedAt) > failureShownFor {
-		return nil
-	}
-
-	command := "group show"
-	if waiting == 0 && j.Dead > 0 {
-		command = "dlq ls"
-	}
-	return &protocol.GroupTrouble{Kind: protocol.TroubleFailing, Jobs: waiting,
-		Text: "Most of its recent deliveries have failed.",
-		Next: fmt.Sprintf("Read the errors with 'waxwing %s %s', and repair the worker or what it calls.", command,
-			j.argument())}
+	return &protocol.GroupTrouble{Kind: protocol.TroubleFailing, Jobs: j.Lag.Failing,
+		Text: fmt.Sprintf("It is retrying %s after more than one failure.", jobs(j.Lag.Failing)),
+		Next: fmt.Sprintf("Read the errors with 'waxwing group show %s', and repair the worker or what it calls. "+
+			"'waxwing record set-aside' gives up on a job.", j.argument())}
 }
 
 func (j *judge) stalled() *protocol.GroupTrouble {
-	if trouble := j.stalledAsAWhole(); trouble != nil {
+	hasWorker, _ := j.hasWorker()
+	var trouble *protocol.GroupTrouble
+	switch {
+	case !hasWorker || j.isPaused() || !j.SeesAllWork:
+	case j.Group.Kafka != nil:
+		trouble = j.stalledKafkaGroup()
+	default:
+		trouble = j.stalledRank()
+	}
+
+	if trouble != nil || j.Lag.Overdue == 0 {
 		return trouble
 	}
-	return j.starvedRank()
+	return &protocol.GroupTrouble{Kind: protocol.TroubleStalled, Jobs: j.Lag.Overdue,
+		Text: fmt.Sprintf("It waits for %s whose scheduled time has passed, but that the broker cannot publish.",
+			jobs(j.Lag.Overdue)),
+		Next: "'waxwing schedule ls' shows why. Restore the publisher's permission, or cancel the records."}
 }
 
-func (j *judge) stalledAsAWhole() *protocol.GroupTrouble {
-	patience := stalledAfter
-	if j.Group.Kafka != nil {
-		patience = kafkaStalledAfter
-	}
-
-	since := j.history.waitingSince
-	waiting := minus(j.Lag.Records, j.Lag.Retries)
-	if since.IsZero() || j.now.Sub(since) < patience || waiting == 0 {
+func (j *judge) stalledKafkaGroup() *protocol.GroupTrouble {
+	waiting := j.Lag.Aged[0]
+	activeMs := max(j.Lag.CommittedMs, j.Group.Kafka.CreatedMs)
+	if waiting == 0 || j.coordinators.options.Replica.LogTimeMs()-activeMs < kafkaStalledAfter.Milliseconds() {
 		return nil
 	}
-
-	// A worker that holds a job keeps extending its lease, so that job is long and not stuck.
-	hasWorker, _ := j.hasWorker()
-	if !hasWorker || j.isPaused() || j.leases().InFlight > 0 {
-		return nil
-	}
-
-	trouble := &protocol.GroupTrouble{Kind: protocol.TroubleStalled, Jobs: waiting,
-		Text: fmt.Sprintf("It has workers and a backlog of %s, but nothing is being worked on.", jobs(waiting)),
-		Next: fmt.Sprintf("Check that the workers ask for jobs and may consume the topic. 'waxwing group show %s' shows "+
-			"a limit or an earlier job that holds the others back.", j.argument())}
-	if j.Group.Kafka != nil {
-		trouble.Text = fmt.Sprintf("It has members and a backlog of %s, but its offsets do not move.", jobs(waiting))
-		trouble.Next = "Look for errors in the logs of its consumers, and check that they commit."
-	}
-	return trouble
+	return &protocol.GroupTrouble{Kind: protocol.TroubleStalled, Jobs: waiting,
+		Text: fmt.Sprintf("It has members and a backlog of %s, but commits no offsets.", jobs(waiting)),
+		Next: "Look for errors in the logs of its consumers, and check that they commit."}
 }
 
-// starvedRank finds the highest rank whose jobs wait while the workers attend only to other ranks.
-func (j *judge) starvedRank() *protocol.GroupTrouble {
-	hasWorker, _ := j.hasWorker()
-	if !hasWorker || j.isPaused() {
-		return nil
-	}
-
-	for rank, h := range j.history.ranks {
-		isWorkedOn := j.leases().BusyRanks&(1<<rank) != 0
-		if isWorkedOn || h.waitingSince.IsZero() || j.now.Sub(h.waitingSince) < stalledAfter {
-			continue
+// stalledRank finds the highest rank whose jobs wait while no worker attends to it. A worker that holds a job keeps
+// extending its lease, so that job is long and not stuck.
+func (j *judge) stalledRank() *protocol.GroupTrouble {
+	leases := j.leases()
+	for _, rank := range slices.Sorted(maps.Keys(j.Lag.Aged)) {
+		waiting := j.Lag.Aged[rank]
+		switch {
+		case leases.BusyRanks&(1<<rank) != 0:
+		case leases.BusyRanks != 0:
+			name := "The lowest rank"
+			if pattern := RankPattern(&j.Group.Native.Spec, rank); pattern != "" {
+				name = "The rank " + pattern
+			}
+			return &protocol.GroupTrouble{Kind: protocol.TroubleStalled, Jobs: waiting,
+				Text: fmt.Sprintf("%s has a backlog of %s, but the workers attend only to other ranks.", name, jobs(waiting)),
+				Next: fmt.Sprintf("Add workers, and check that they may consume its topics. 'waxwing group show %s' shows "+
+					"the backlog of each rank.", j.argument())}
+		case leases.InFlight == 0: // A leader of an earlier release reports no busy ranks.
+			waiting = j.Lag.Records - j.Lag.Retries
+			return &protocol.GroupTrouble{Kind: protocol.TroubleStalled, Jobs: waiting,
+				Text: fmt.Sprintf("It has workers and a backlog of %s, but nothing is being worked on.", jobs(waiting)),
+				Next: fmt.Sprintf("Check that the workers ask for jobs and may consume the topic. 'waxwing group show %s' "+
+					"shows a limit or an earlier job that holds the others back.", j.argument())}
 		}
-
-		name := "The lowest rank"
-		if h.pattern != "" {
-			name = "The rank " + h.pattern
-		}
-
-		waiting := minus(h.last.Records, h.last.Retries)
-		return &protocol.GroupTrouble{Kind: protocol.TroubleStalled, Jobs: waiting,
-			Text: fmt.Sprintf("%s has a backlog of %s, but the workers attend only to other ranks.", name, jobs(waiting)),
-			Next: fmt.Sprintf("Add workers, and check that they may consume its topics. 'waxwing group show %s' shows "+
-				"the backlog of each rank.", j.argument())}
 	}
 	return nil
 }

@@ -70,7 +70,7 @@ func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol
 	for _, s := range view.FirstScheduled(consumed, protocol.GroupRecordsMax) {
 		target, _ := view.Partition(s.Target)
 		info.Scheduled.List = append(info.Scheduled.List, protocol.ScheduledRecord{ID: uint64(s.ID),
-			Topic: string(target.Topic), Partition: target.Index, Due: codec.TimeOf(s.DueMs)})
+			Topic: string(target.Topic), Partition: target.Index, Due: codec.TimeOf(s.DueMs), Postponed: s.Postponed})
 	}
 }
 

@@ -148,6 +148,8 @@ func namesOf(m protocol.Message) []string {
 		name = m.Pattern
 	case *protocol.TopicGet:
 		name = m.Name
+	case *protocol.RecordGet:
+		name = m.Topic
 	case *protocol.TopicPreview:
 		name = m.Name
 	case *protocol.TopicCheck:

@@ -19,7 +19,7 @@ import (
 func post(h *webtest.Client, path string, fields ...string) webtest.Response {
 	form := url.Values{}
 	for field := range slices.Chunk(fields, 2) {
-		form.Set(field[0], field[1])
+		form.Add(field[0], field[1])
 	}
 	return h.Do("POST", "/"+path, form.Encode())
 }
@@ -37,11 +37,11 @@ func topicDetails(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 }
 
 func bodySearch(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
-	if got := follow(ops, "topic?name=paged&by=body&q="+url.QueryEscape(`"id":3`), "older"); len(got) != 111 {
+	if got := follow(ops, "topic?name=paged&text="+url.QueryEscape(`"id":3`), "onward"); len(got) != 111 {
 		t.Errorf("%d bodies have an id that starts with 3, want 111", len(got))
 	}
 	s.Publish("long", client.Record{Body: []byte(strings.Repeat("é", 5000) + "a needle")}, client.Record{})
-	see(t, get(ops, "topic?name=long&by=body&q=needle"), 200, "…éé", "éa needle", "!tombstone")
+	see(t, get(ops, "topic?name=long&text=needle"), 200, "…éé", "éa needle", "!tombstone")
 }
 
 func createAndPublish(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
@@ -51,16 +51,21 @@ func createAndPublish(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 	see(t, post(shop, "new-topic", "name", "orders.made"), 403, "The policy denies this")
 	see(t, post(ops, "new-topic", "name", pagetest.Attack, "max_age", "soon").Want(400, `value="soon"`), 400, "max_age")
 	see(t, post(ops, "new-topic", "name", "orders.made", "partitions", "2", "max_age", "7d", "max_bytes", ""), 200,
-		"Partitions 2 Retention 7 days")
+		"The topic was created", "Partitions 2 Retention 7 days")
 	see(t, post(ops, "new-topic", "name", "orders.eu"), 409, "exists")
 
 	const path = "publish?topic=orders.made"
 	see(t, get(shop, "topic?name=orders.made"), 200, "Publish…")
 	see(t, get(billing, "topic?name=orders.made"), 200, "!Publish…")
 	see(t, post(billing, path, "body", "denied"), 403)
-	see(t, post(shop, path, "body", pagetest.Attack, "headers", "region"), 400, "NAME=VALUE", pagetest.Attack)
-	see(t, post(shop, path, "body", "x", "headers", "waxwing-x=1"), 400, "waxwing-")
-	see(t, post(shop, path, "key", "k", "body", "one\r\ntwo", "headers", "region=eu\r\n\r\nb=c=d"), 200, "Published")
+	see(t, post(shop, path, "body", pagetest.Attack, "header_name", "", "header_value", "eu"), 400, "needs a name",
+		pagetest.Attack)
+	see(t, post(shop, path, "body", "x", "header_name", "waxwing-x", "header_value", "1"), 400, "waxwing-")
+	see(t, post(shop, path, "body", "only more rows", "more", ""), 200, "only more rows", "!Published")
+	for range 2 { // A double click sends the form twice.
+		see(t, post(shop, path, "nonce", "n", "key", "k", "body", "one\r\ntwo", "header_name", "region ", "header_value", " eu",
+			"header_name", "", "header_value", "", "header_name", "b", "header_value", "c=d"), 200, "Published")
+	}
 	got := ops.Do("GET", "/v1/topics/orders.made/records", "").Want(200, `"key":"k","headers":[{"name":"region",`+
 		`"value":"eu"},{"name":"b","value":"c=d"}],"body":"one\ntwo","publisher":"spiffe://test.example/client/shop"`)
 	if strings.Count(got.Body, "\n") != 1 {
@@ -71,8 +76,8 @@ func createAndPublish(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 func pauseAndReset(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 	see(t, get(s.Client("billing"), "group?name=billing"), 200, "billing without a worker", "!Reset")
 	see(t, get(ops, "group?name=audit"), 200, "audit Pause Reset…")
-	see(t, post(ops, "pause?group=audit", "paused", "true"), 200, "State paused", "Resume")
-	see(t, post(ops, "pause?group=audit", "paused", "false"), 200, "!paused")
+	see(t, post(ops, "pause?group=audit", "paused", "true"), 200, "is paused", "State paused", "Resume")
+	see(t, post(ops, "pause?group=audit", "paused", "false"), 200, "was resumed", "!paused")
 
 	const path = "reset?group=audit"
 	see(t, post(ops, path, "to", pagetest.Attack), 400, "earliest")

@@ -33,7 +33,7 @@ func recordPaging(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 		time.Sleep(time.Second)
 	}
 
-	backward, forward := follow(ops, "topic?name=paged", "older"), follow(ops, "topic?name=paged&q=0", "newer")
+	backward, forward := follow(ops, "topic?name=paged", "older"), follow(ops, "topic?name=paged&offset=0", "newer")
 	slices.Reverse(backward)
 	if !slices.Equal(backward, forward) || len(forward) != 400 ||
 		len(slices.Compact(slices.Sorted(slices.Values(forward)))) != 400 {
@@ -45,15 +45,16 @@ func recordPaging(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 }
 
 func recordSearch(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
-	if got := follow(ops, "topic?name=paged&by=key&q=customer-0", "older"); len(got) != 58 {
+	if got := follow(ops, "topic?name=paged&key=customer-0", "onward"); len(got) != 58 {
 		t.Errorf("%d records have the key, want 58", len(got))
 	}
-	if got := follow(ops, "topic?name=paged&by=time&q=-1500ms", "newer"); len(got) != 100 {
+	if got := follow(ops, "topic?name=paged&since=-1500ms", "newer"); len(got) != 100 {
 		t.Errorf("%d records are that young, want 100", len(got))
 	}
 
-	page := see(t, get(ops, "topic?name=orders.eu&q=8"), 200, `!"id":7`, `"id":8`, "waxwing sub --from 8 -n 2 orders.eu")
-	if got := get(ops, find(page, `/(v1/topics.*?limit=\d+)`)[0]).Want(200).Body; strings.Count(got, "\n") != 2 {
+	page := see(t, get(ops, "topic?name=orders.eu&offset=8"), 200, `!"id":7`, `"id":8`,
+		"waxwing sub --from 8 -n 2 --partition 0 --stop-at-end orders.eu")
+	if got := get(ops, find(page, `/(v1/topics.*?)&#39;`)[0]).Want(200).Body; strings.Count(got, "\n") != 2 {
 		t.Errorf("the curl command returns %s", got)
 	}
 
@@ -109,18 +110,15 @@ func TestSearchContinuesAfterItsLimit(t *testing.T) {
 		s.Publish("large", client.Record{Key: []byte("first")})
 		s.Publish("large", slices.Repeat([]client.Record{{Body: bytes.Repeat([]byte("a"), 1e6)}}, 70)...)
 		ops := s.Client("ops")
-		page := see(t, get(ops, "topic?name=large&by=key&q=first"), 200, "read as much as it may")
-		see(t, get(ops, find(page, `id="older" href="(.*?)"`)[0]), 200, "0 first client/ops")
+		page := see(t, get(ops, "topic?name=large&key=first"), 200, "has not finished", "% of the records", "!No records")
+		see(t, get(ops, find(page, `id="onward" href="(.*?)"`)[0]), 200, "0 first client/ops", "The search has finished")
 
 		// A partition without a match does not hide the matches of another.
 		if _, err := s.Ops.Topics().Alter(t.Context(), "large", client.TopicSpec{Partitions: 2}); err != nil {
 			t.Fatal(err)
 		}
 		ops.Do("POST", "/v1/topics/large/records", "one needle", "Waxwing-Partition", "1").Want(200)
-		page = see(t, get(ops, "topic?name=large&by=body&q=needle"), 200, "one needle", "read as much as it may")
-		page = see(t, get(ops, find(page, `id="older" href="(.*?)"`)[0]), 200, "No records found")
-		if strings.Contains(page, "A key must match") {
-			t.Error("a search in the bodies gets advice on keys")
-		}
+		page = see(t, get(ops, "topic?name=large&text=needle"), 200, "one needle", "% of the records")
+		see(t, get(ops, find(page, `id="onward" href="(.*?)"`)[0]), 200, "No further records found")
 	})
 }

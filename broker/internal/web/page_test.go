@@ -71,7 +71,7 @@ func find(page, expression string) (found []string) {
 
 func emptyPagesTeach(t *testing.T, _ *pagetest.Site, ops *webtest.Client) {
 	see(t, get(ops, ""), 200, "1 node, healthy", "n1 leader", "waxwing topic create", "waxwing group create")
-	see(t, get(ops, "clients"), 200, "client/ops in ", "Nothing published or read", "waxwing token create")
+	see(t, get(ops, "clients"), 200, "client/ops ", " 2000-", "Nothing published or read", "waxwing token create")
 }
 
 func ratesAndLag(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
@@ -136,8 +136,10 @@ func topicList(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 }
 
 func badPageInput(t *testing.T, _ *pagetest.Site, ops *webtest.Client) {
-	for _, path := range []string{"topics?q=", "topics?after=", "topic?name=", "topic?name=orders.eu&q=",
-		"topic?name=orders.eu&by=time&q=", "topic?name=orders.eu&by=body&q=", "publish?topic=", "reset?group=",
+	for _, path := range []string{"topics?q=", "topics?after=", "topic?name=", "topic?name=orders.eu&offset=",
+		"topic?name=orders.eu&since=", "topic?name=orders.eu&until=", "topic?name=orders.eu&text=", "topics?done=",
+		"topic?name=orders.eu&key=", "topic?name=orders.eu&header=", "topic?name=orders.eu&found=",
+		"publish?topic=", "reset?group=",
 		"topic?name=orders.eu&published=", "topic?name=orders.eu&partition=", "topic?name=orders.eu&before=",
 		"record?topic=orders.eu&offset=", "record?topic=orders.eu&partition=", "group?name=billing&at=", "clients?q=",
 		"dead-letter?group=billing&at=", "confirm?group=billing&op=", "policy?identity=", "policy?verb=manage&resource=",
@@ -170,6 +172,7 @@ func simulator(t *testing.T, _ *pagetest.Site, ops *webtest.Client) {
 	const ask = "policy?identity=spiffe://test.example/client/billing&verb=subscribe&resource="
 	see(t, get(ops, ask+"orders.eu").Want(200, `id="L14" aria-current`), 200, "Allowed")
 	see(t, get(ops, ask+"orders.secret").Want(200, `id="L16" aria-current`), 200, "Denied")
+	see(t, get(ops, "policy?identity=client/shop&verb=publish&resource=orders.eu"), 200, "Allowed")
 }
 
 func drafts(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
@@ -183,11 +186,14 @@ func drafts(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 	see(t, submit("observe, admin", "observe", ""), 200, "lock out", "!Apply to")
 	see(t, submit("[publish]", "[publish, consume, manage], groups: [other]", ""), 200, "Warning: ",
 		"give manage a rule of its own")
-	checked := find(see(t, submit("secret", "us", ""), 200, "Changes for 1 of 3", "− deny subscribe orders.secret",
-		"+ deny subscribe orders.us"), `name="apply" value="(.*?)"`)[0]
+	see(t, submit("[publish]", "[publish, admin]", ""), 200, "1 change + spiffe://test.example/client/shop")
+	see(t, submit("auto_create:", "quotas: [{topics: a, storage: 1GiB}]\r\nauto_create:", ""), 200, "~ quotas change")
+	checked := find(see(t, submit("secret", "us", ""), 200, "4 changes", "orders.secret", "orders.us"), `name="apply" value="(.*?)"`)[0]
 	see(t, submit("secret", "other", checked), 200, "Not applied")
-	see(t, submit("secret", "us", checked), 200, "Version 2")
-	see(t, submit("secret", "us", checked), 200, "version 2 was applied in the meantime")
+	for range 2 { // A double click sends the form twice.
+		see(t, submit("secret", "us", checked), 200, "was applied. Policy", "Version 2")
+	}
+	see(t, submit("secret", "other", checked), 200, "version 2 was applied in the meantime")
 	got, err := admin.New(s.Ops).Policy().Get(t.Context())
 	if err != nil || string(got.Document) != strings.Replace(pagetest.Policy, "secret", "us", 1) {
 		t.Errorf("policy in force: %s, %v", got.Document, err)
@@ -229,6 +235,8 @@ func TestOverviewShowsLostNodes(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		see(t, get(ops, ""), 200, "n1 No leader", "n2 No answer", "!billing")
 		see(t, get(ops, "groups"), 503, "!billing")
+		see(t, post(ops, "publish?topic=orders.eu", "body", "my text"), 503, "my text", "no contact with a leader")
+		see(t, post(ops, "draft", "version", "1", "document", "my policy"), 503, "my policy", "no contact with a leader")
 	})
 }
 

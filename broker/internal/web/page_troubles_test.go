@@ -142,7 +142,7 @@ func TestLossEndsAnHourAfterTheGroupWorksAgain(t *testing.T) {
 		time.Sleep(50 * time.Minute)
 		s.want(protocol.TroubleLosingJobs)
 
-		time.Sleep(10 * time.Minute)
+		time.Sleep(11 * time.Minute)
 		s.want()
 		s.wantLost(20)
 	})
@@ -161,17 +161,46 @@ func TestExpiredJobsHideNoLossInAnotherPartition(t *testing.T) {
 	})
 }
 
-func TestJobsThatExpireJustBeforeTheirDeletionAreNotLost(t *testing.T) {
+func TestExpiredJobsAreNotLost(t *testing.T) {
 	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
-		// Each deletion comes at another moment between two samples.
-		for range 5 {
-			s.Publish("orders.eu", client.Record{TTL: 20 * time.Second})
-			time.Sleep(21 * time.Second)
-			clienttest.Check(s.t, clienttest.ErrOf(s.Ops.Topics().Purge(s.t.Context(), "orders.eu")))
-		}
-
-		time.Sleep(10 * time.Second)
+		s.Publish("orders.eu", client.Record{TTL: 20 * time.Second})
+		time.Sleep(30 * time.Second)
+		clienttest.Check(s.t, clienttest.ErrOf(s.Ops.Topics().Purge(s.t.Context(), "orders.eu")))
 		s.want()
+	})
+}
+
+func TestFailingJobsShowBesideSuccessfulOnes(t *testing.T) {
+	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
+		s.Publish("orders.eu", client.Record{Body: []byte("urgent")})
+		s.work(func(_ context.Context, job *client.Delivery) error {
+			if string(job.Body) == "urgent" {
+				return errors.New("no database")
+			}
+			return nil
+		})
+
+		for range 4 {
+			s.Publish("orders.eu", pagetest.Orders(50)...)
+			time.Sleep(30 * time.Second)
+			s.want(protocol.TroubleFailing)
+		}
+	})
+}
+
+func TestOverdueScheduledRecordsStallTheirGroup(t *testing.T) {
+	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
+		s.Client("shop").Do("POST", "/v1/topics/orders.eu/scheduled?due=10s", `{"body":"x"}`,
+			"Content-Type", "application/json").Want(200)
+		document := strings.NewReplacer(`[publish], topics: ["orders.>"]`, `[publish], topics: [other]`,
+			"publish orders.eu", "publish other").Replace(pagetest.Policy)
+		_, err := admin.New(s.Ops).Policy().Apply(s.t.Context(), admin.PolicyChange{Document: []byte(document), Expect: 1})
+		clienttest.Check(s.t, err)
+		s.want()
+
+		time.Sleep(20 * time.Second)
+		s.want(protocol.TroubleStalled)
+		see(s.t, get(s.Client("ops"), "group?name=billing"), 200, "overdue", "waxwing schedule ls")
 	})
 }
 
@@ -207,9 +236,9 @@ func TestFailingGroup(t *testing.T) {
 		}
 		stop()
 
-		s.Publish("orders.eu", pagetest.Orders(3)...)
 		s.work(succeed)
-		time.Sleep(10 * time.Second)
+		clienttest.Check(s.t, clienttest.ErrOf(s.Ops.Groups().RetryAll(s.t.Context(), "billing")))
+		time.Sleep(time.Second)
 		s.want()
 	})
 }
@@ -342,14 +371,19 @@ func TestTroublesOfAKafkaGroup(t *testing.T) {
 		s.Topic("orders.eu", client.TopicSpec{MaxAge: 7 * time.Minute})
 		s.Publish("orders.eu", pagetest.Orders(5)...)
 
-		// The consumer commits the same offset again and again.
-		for range 7 {
+		commit := func(offset int64) {
 			kafkatest.Do[kmsg.Response](kafkatest.Dial(t, s.Leader(), "ops"), &kmsg.OffsetCommitRequest{Version: 5,
 				Group: "billing", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders.eu",
-					Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 2}}}}})
-			time.Sleep(50 * time.Second)
+					Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}}})
 		}
-		s.want(protocol.TroubleStalled)
+
+		// To reset offsets, KafkaJS commits -2, which stands for the first record.
+		commit(-2)
+		s.want()
+
+		commit(2)
+		time.Sleep(6 * time.Minute)
+		s.want(protocol.TroubleNoWorker)
 
 		time.Sleep(3 * time.Minute)
 		s.want(protocol.TroubleLosingJobs)

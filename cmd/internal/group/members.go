@@ -85,7 +85,11 @@ func showWork(a *cli.App, info *client.GroupInfo) {
 	}
 
 	for _, r := range info.Scheduled.List {
-		a.Infof("  %d for %s/%d: due %s", r.ID, r.Topic, r.Partition, cli.FormatTime(r.Due))
+		overdue := ""
+		if r.Postponed != "" {
+			overdue = "; overdue: " + cli.Printable(r.Postponed)
+		}
+		a.Infof("  %d for %s/%d: due %s%s", r.ID, r.Topic, r.Partition, cli.FormatTime(r.Due), overdue)
 	}
 }
 

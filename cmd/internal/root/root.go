@@ -111,7 +111,8 @@ Exit codes:
 
 	add("use", pubsub.NewPubCommand(a), pubsub.NewSubCommand(a), pubsub.NewReqCommand(a), pubsub.NewReplyCommand(a),
 		ui.NewCommand(a), about.NewWhoAmICommand(a), cli.NewContextCommand(a))
-	add("admin", topic.NewCommand(a), group.NewCommand(a), group.NewDeadCommand(a), pubsub.NewScheduleCommand(a),
+	add("admin", topic.NewCommand(a), group.NewCommand(a), group.NewDeadCommand(a), group.NewRecordCommand(a),
+		pubsub.NewScheduleCommand(a),
 		policy.NewCommand(a), cert.NewRevokeCommand(a), storage.NewSnapshotCommand(a), storage.NewArchiveCommand(a),
 		storage.NewTierCommand(a),
 		cluster.NewClientsCommand(a))

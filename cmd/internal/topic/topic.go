@@ -100,7 +100,7 @@ func newTopicList(a *cli.App) *cobra.Command {
 			topics := []client.TopicInfo{}
 			t := &cli.Table{
 				Head: []string{"NAME", "PARTITIONS", "RECORDS", "MAX AGE", "MAX BYTES IN ALL",
-					"MAX RECORDS IN ALL", "STORED", "TIERED", "IN/S", "PROTECTED"},
+					"MAX RECORDS IN ALL", "STORED", "TIERED", "IN/S", "PROTECTED", "QUEUE"},
 				Optional: []string{"STORED", "IN/S", "MAX AGE", "TIERED", "PROTECTED", "MAX BYTES IN ALL", "MAX RECORDS IN ALL"},
 			}
 			for info, err := range topicsAs(c, local).List(ctx, pattern) {
@@ -110,7 +110,7 @@ func newTopicList(a *cli.App) *cobra.Command {
 				topics = append(topics, info)
 				t.Add(info.Name, info.Partitions, info.Records, orUnlimited(info.MaxAge),
 					orUnlimited(cli.Bytes(info.MaxBytesTotal)), orUnlimited(info.MaxRecordsTotal), cli.Bytes(info.Bytes),
-					cli.Bytes(info.TieredBytes), cli.Bytes(info.BytesPerSecond), cli.YesNo(info.Protected))
+					cli.Bytes(info.TieredBytes), cli.Bytes(info.BytesPerSecond), cli.YesNo(info.Protected), cli.YesNo(info.Queue))
 			}
 
 			return a.Print(topics, t)

@@ -109,10 +109,10 @@ limits:
   # Maximum number of client connections. (WAXWING_LIMITS_CONNECTIONS)
   # connections: 10000
   # Maximum number of connections of one identity. (WAXWING_LIMITS_CONNECTIONS_PER_IDENTITY)
-  # connections_per_identity: 1000
+  # connections_per_identity: 5000
   # Maximum number of new connections of one identity per second. (WAXWING_LIMITS_CONNECTS_PER_SECOND)
   # connects_per_second: 1000
-  # Maximum size of the unanswered publishes of one identity. (WAXWING_LIMITS_IN_FLIGHT_BYTES)
+  # Maximum size of the unanswered publishes of one identity, and of its unread responses. (WAXWING_LIMITS_IN_FLIGHT_BYTES)
   # in_flight_bytes: 67108864
   # Maximum size of the unanswered publishes of one connection. Beyond this, the broker stops reading from it. (WAXWING_LIMITS_WINDOW_BYTES)
   # window_bytes: 8388608

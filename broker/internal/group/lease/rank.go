@@ -20,8 +20,9 @@ type rank struct {
 	early retryQueue  // retries that go before all lower ranks
 	late  retryQueue  // retries that share the time with the lower ranks
 
-	retryLead time.Duration // see retryLeadMax
-	refused   int           // how many records of Table.refused are of this rank
+	finishedAt time.Time     // when its last delivery has ended
+	retryLead  time.Duration // see retryLeadMax
+	refused    int           // how many records of Table.refused are of this rank
 }
 
 // heaps returns the rank's waiting records.
@@ -78,6 +79,7 @@ func (t *Table) SetRanks(count int, rankOf func(topic.PartitionID) int) {
 		// Otherwise each new partition would give the retries a new share.
 		if count == len(old) {
 			t.ranks[i].retryLead = old[i].retryLead
+			t.ranks[i].finishedAt = old[i].finishedAt
 		}
 	}
 
@@ -103,8 +105,14 @@ func (t *Table) SetRanks(count int, rankOf func(topic.PartitionID) int) {
 	t.wakeFull()
 }
 
-// BusyRanks returns a set with the bit 1<<rank for each rank that has a leased record.
-func (t *Table) BusyRanks() (ranks uint64) {
+// BusyRanks returns the bit 1<<rank for each rank that has a lease, or has had a delivery end after the given time.
+func (t *Table) BusyRanks(since time.Time) (ranks uint64) {
+	for _, r := range t.ranks {
+		if r.finishedAt.After(since) {
+			ranks |= 1 << r.index
+		}
+	}
+
 	for at := range t.held.All() {
 		ranks |= 1 << t.rankOf(recordAt(at)).index
 	}

@@ -194,6 +194,7 @@ func (t *Table) finish(now time.Time, r Record, h *heldRecord) {
 	h.setSettling(true)
 
 	own := t.rankOf(r)
+	own.finishedAt = now
 	isRetry := h.attempt > 1 || h.suspect || t.isRefused(r)
 	for _, other := range t.ranks[:own.index+1] {
 		if other == own && isRetry {

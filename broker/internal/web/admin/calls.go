@@ -13,7 +13,7 @@ import (
 func Calls() []api.Call {
 	return slices.Concat(
 		api.Tagged("topics", topicCalls()),
-		api.Tagged("groups", slices.Concat(groupCalls(), deadLetterCalls())),
+		api.Tagged("groups", slices.Concat(groupCalls(), deadLetterCalls(), recordStatusCalls())),
 		api.Tagged("records", slices.Concat(scheduleCalls(), requestCalls(), transactionCalls())),
 		api.Tagged("security", slices.Concat(policyCalls(), revocationCalls(), certificateCalls())),
 		api.Tagged("cluster", slices.Concat(clusterCalls(), clientCalls())),

@@ -2,7 +2,9 @@ package page
 
 import (
 	"cmp"
+	"crypto/rand"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -16,12 +18,46 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+// doneMessages report an action on the page that follows it. The URL has only the key, so that no link can make a page
+// show a text of its own.
+var doneMessages = map[string]string{
+	"created":       "The topic was created.",
+	"removed":       "The topic was removed.",
+	"emptied":       "The topic was purged.",
+	"paused":        "The group is paused.",
+	"resumed":       "The group was resumed.",
+	"reset":         "The group was reset.",
+	"reset-visible": "The group was reset only in the topics that you may see.",
+	"applied":       "The policy was applied.",
+	"replay":        "The dead records were replayed.",
+	"purge":         "The dead records were purged.",
+	"retry":         "The retry is due now.",
+	"set-aside":     "Set aside. A replay of the group's dead records brings it back.",
+}
+
 // formPage is a form that changes something. After an error it is shown again with the user's input.
 type formPage struct {
 	Name    string // of the topic or group
 	Form    url.Values
 	Problem *problem
 	Plan    *resetPlan // the reset that awaits confirmation, if any
+}
+
+// Nonce identifies one publish, so that a form that is sent twice stores one record.
+func (p *formPage) Nonce() string { return cmp.Or(p.Form.Get("nonce"), rand.Text()) }
+
+// HeaderRows returns the names and values of the headers that were typed, followed by empty rows.
+func (p *formPage) HeaderRows() [][2]string {
+	return append(typedHeaders(p.Form), [2]string{}, [2]string{})
+}
+
+// typedHeaders returns the rows of the publish form that are not empty.
+func typedHeaders(form url.Values) (rows [][2]string) {
+	names, values := form["header_name"], form["header_value"]
+	for i := range min(len(names), len(values), headersMax+1) {
+		rows = append(rows, [2]string{strings.TrimSpace(names[i]), strings.TrimSpace(values[i])})
+	}
+	return slices.DeleteFunc(rows, func(row [2]string) bool { return row == [2]string{} })
 }
 
 func emptyForm(req *pageRequest) (any, error) { return req.formPage(nil), nil }
@@ -55,7 +91,7 @@ func createTopic(req *pageRequest) (any, error) {
 	if err != nil {
 		return req.formPage(err), nil
 	}
-	return redirect(link("topic", "name", m.Name)), nil
+	return redirect(link("topic", "name", m.Name, "done", "created")), nil
 }
 
 func publish(req *pageRequest) (any, error) {
@@ -65,15 +101,21 @@ func publish(req *pageRequest) (any, error) {
 		r.Key = []byte(key)
 	}
 
-	for line := range strings.FieldsFuncSeq(req.text("headers"), func(c rune) bool { return c == '\n' }) {
-		header, value, ok := strings.Cut(line, "=")
-		if most := req.caller.Limits.Headers(); !ok || len(r.Headers) == most {
-			return req.formPage(apierror.Invalid("header %.40q: write up to %d lines of NAME=VALUE", line, most)), nil
+	if len(req.form["header_name"]) > headersMax {
+		return req.formPage(apierror.Invalid("this form takes %d headers; use waxwing pub for more", headersMax)), nil
+	}
+	for _, row := range typedHeaders(req.form) {
+		if row[0] == "" {
+			return req.formPage(apierror.Invalid("the header with the value %.40q needs a name", row[1])), nil
 		}
-		r.Headers = append(r.Headers, batch.Header{Name: header, Value: []byte(value)})
+		r.Headers = append(r.Headers, batch.Header{Name: row[0], Value: []byte(row[1])})
 	}
 
-	partition, offset, err := records.Publish(req.Request, topic.Name(name), r)
+	if req.form.Has("more") { // The button only asks for more rows.
+		return req.formPage(nil), nil
+	}
+
+	partition, offset, err := records.Publish(req.Request, topic.Name(name), r, req.form.Get("nonce"))
 	if err != nil {
 		return req.formPage(err), nil
 	}
@@ -86,7 +128,10 @@ func pauseGroup(req *pageRequest) (any, error) {
 		return nil, apierror.Invalid("paused must be true or false")
 	}
 	_, err = call[*protocol.ConsumerGroup](req, &protocol.GroupPause{Name: req.Query("group"), Paused: paused})
-	return req.backToGroup(), err
+	if paused {
+		return req.backToGroup("paused"), err
+	}
+	return req.backToGroup("resumed"), err
 }
 
 // resetPlan is what a reset would do.
@@ -112,9 +157,9 @@ func resetGroup(req *pageRequest) (any, error) {
 	case err != nil:
 		return req.formPage(err), nil
 	case !m.Dry && answer.Partial:
-		return req.backToGroup("done", "reset-visible"), nil
+		return req.backToGroup("reset-visible"), nil
 	case !m.Dry:
-		return req.backToGroup("done", "reset"), nil
+		return req.backToGroup("reset"), nil
 	}
 
 	p := req.formPage(nil)
@@ -125,12 +170,12 @@ func resetGroup(req *pageRequest) (any, error) {
 	return p, nil
 }
 
-// backToGroup redirects to the page of the group that the caller has changed. pairs are further names and values for
-// the query.
-func (req *pageRequest) backToGroup(pairs ...any) redirect {
+// backToGroup redirects to the page of the group that the caller has changed. done is a key of doneMessages, and
+// pairs are further names and values for the query.
+func (req *pageRequest) backToGroup(done string, pairs ...any) redirect {
 	// A caller may manage a group without the right to see its page. That refusal would look as if the change had failed.
 	if req.lacksOn(session.DescribingGroup, req.Query("group")) != nil {
-		return "groups"
+		return redirect(link("groups", "done", done))
 	}
-	return redirect(link("group", append(pairs, "name", req.Query("group"))...))
+	return redirect(link("group", append(pairs, "name", req.Query("group"), "done", done)...))
 }

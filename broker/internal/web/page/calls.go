@@ -24,17 +24,19 @@ type route struct {
 var routes = []route{
 	{"overview", "Overview", api.Filtered, "", "/", "", loadOverview},
 	{"topics", "Topics", api.Filtered, "q after", "/topics", "", loadTopics},
-	{"topic", "Topics", "describe", "name partition by q from before seen published", "/topic?name=orders", "", loadTopic},
+	{"topic", "Topics", "describe", "name from before found seen published " + searchFields, "/topic?name=orders", "",
+		loadTopic},
 	{"newtopic", "Topics", api.Filtered, "", "/new-topic", "", emptyForm},
 	{"newtopic", "Topics", api.Filtered, "", "/new-topic", "name=payments", createTopic},
 	{"publish", "Topics", "publish", "topic", "/publish?topic=orders", "", emptyForm},
 	{"publish", "Topics", "publish", "topic", "/publish?topic=orders", "body=hello", publish},
 	{"delete", "Topics", "manage", "topic op", "/delete?topic=orders&op=remove", "", loadDelete},
 	{"delete", "Topics", "manage", "topic op", "/delete?topic=orders&op=remove", "name=orders", submitDelete},
-	{"record", "Topics", "subscribe", "topic partition offset as", "/record?topic=orders&offset=0", "", loadRecord},
+	{"record", "Topics", "describe", "topic partition offset as", "/record?topic=orders&offset=0", "", loadRecord},
 	{"groups", "Groups", api.Filtered, "q trouble sort skip", "/groups", "", loadGroups},
-	{"group", "Groups", "describe", "name at done count readable", "/group?name=billing", "", loadGroup},
+	{"group", "Groups", "describe", "name at count readable", "/group?name=billing", "", loadGroup},
 	{"group", "Groups", "manage", "group", "/pause?group=billing", "paused=false", pauseGroup},
+	{"group", "Groups", "manage", "group", "/change?group=billing", "op=retry&all=", changeRecords},
 	{"reset", "Groups", "manage", "group", "/reset?group=billing", "", emptyForm},
 	{"reset", "Groups", "manage", "group", "/reset?group=billing", "to=earliest", resetGroup},
 	{"record", "Groups", "consume", "group at as", "/dead-letter?group=billing&at=1.0", "", loadDeadLetter},
@@ -67,7 +69,9 @@ func (r route) call() api.Call {
 		c.Path = "/{$}" // "/" alone would match every path
 	}
 
-	if r.form != "" {
+	if r.form == "" {
+		c.Params = []api.Param{{Name: "done"}} // Any page can be the one that reports an action.
+	} else {
 		c.Method = http.MethodPost
 		c.Body = api.Content{mediaForm: nil}
 		c.Keeps = apierror.KeepsChange | apierror.KeepsDisk

@@ -25,7 +25,10 @@ type clientRow struct {
 	protocol.ClientInfo // describes the first connection, but PostQuantum is true only if it is for all
 	Connections         int
 	Nodes               []string
+	Addresses           []string // of the first addressesMax connections
 }
+
+const addressesMax = 100
 
 func loadClients(req *pageRequest) (_ any, err error) {
 	req.updateLive()
@@ -54,6 +57,9 @@ func (p *clientsPage) loadConnected(req *pageRequest) (err error) {
 
 		row := rows[key]
 		row.Connections++
+		if len(row.Addresses) < addressesMax {
+			row.Addresses = append(row.Addresses, c.RemoteAddr)
+		}
 		row.PostQuantum = row.PostQuantum && c.PostQuantum
 		row.Nodes = slices.Compact(append(row.Nodes, c.Node)) // connections come node by node, so repeats are adjacent
 	})
@@ -139,17 +145,12 @@ func eachConnection(req *pageRequest, f func(c protocol.ClientInfo)) (silent []s
 	return silent, nil
 }
 
-// connectedIdentities returns each identity once, sorted. The problem says why some may be missing.
-func connectedIdentities(req *pageRequest) ([]string, *problem) {
+// connectedIdentities returns each identity that the caller may see once, sorted.
+func connectedIdentities(req *pageRequest) []string {
 	seen := map[string]bool{req.frame.Identity: true}
-	missing := req.lacks(policy.Observe)
-	if missing == nil {
-		silent, err := eachConnection(req, func(c protocol.ClientInfo) { seen[c.Principal] = true })
-		if err != nil {
-			missing = problemOf(err)
-		} else if len(silent) > 0 {
-			missing = &problem{Title: "Some clients are missing", Text: "No answer from " + strings.Join(silent, ", ")}
-		}
+	if req.lacks(policy.Observe) == nil {
+		// They are only suggestions, so a node that fails is left out.
+		_, _ = eachConnection(req, func(c protocol.ClientInfo) { seen[c.Principal] = true })
 	}
-	return slices.Sorted(maps.Keys(seen)), missing
+	return slices.Sorted(maps.Keys(seen))
 }

@@ -98,5 +98,5 @@ func settleDead(req *pageRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return req.backToGroup("done", req.Query("op"), "count", answer.Count, "readable", answer.Readable), nil
+	return req.backToGroup(req.Query("op"), "count", answer.Count, "readable", answer.Readable), nil
 }

@@ -3,6 +3,7 @@ package page
 import (
 	"cmp"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
@@ -92,6 +93,9 @@ func loadDeadLetter(req *pageRequest) (any, error) {
 
 	p := &recordPage{Topic: d.Topic, Partition: d.Partition, Offset: d.Offset, TimeMs: d.Published.UnixMilli(),
 		Publisher: d.Publisher, Reason: d.Reason, URL: link("dead-letter", "group", group, "at", d.At),
-		Back: link("group", "name", group), Confirm: link("confirm", "group", group, "at", d.At)}
+		Back: link("group", "name", group), MayPurge: req.mayPurge(group, d.DeadLetterTopic)}
+	if req.lacksOn(session.ManagingGroup, group) == nil {
+		p.Confirm = link("confirm", "group", group, "at", d.At)
+	}
 	return p.show(&r, req.Query("as")), nil
 }

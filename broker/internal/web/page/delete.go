@@ -52,10 +52,10 @@ func submitDelete(req *pageRequest) (any, error) {
 		if fail := apierror.As(err); fail != nil && fail.Code() == protocol.CodeConflict {
 			return newDeletePage(req, err)
 		}
-		return redirect("topics"), err
+		return redirect("topics?done=removed"), err
 	case "purge":
 		_, err = call[*protocol.Topic](req, &protocol.TopicPurge{Name: name, Incarnation: incarnation, Confirm: token})
-		return redirect(link("topic", "name", name)), err
+		return redirect(link("topic", "name", name, "done", "emptied")), err
 	}
 
 	return nil, apierror.Invalid("op must be remove or purge")

@@ -4,14 +4,10 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strconv"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity/policy"
-	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -25,15 +21,7 @@ type draftPage struct {
 	Problem  *problem  // why the draft was not applied
 	Question *question // nil if the document does not compile, or was not checked yet
 
-	Changes            []change
-	Changed, Connected int      // numbers of identities
-	Missing            *problem // why some connected identities may be missing
-}
-
-// change is how the rules of one identity differ.
-type change struct {
-	Identity       string
-	Added, Removed []string
+	Changes []string // see policy.Changes
 }
 
 func newDraft(req *pageRequest) (any, error) {
@@ -44,16 +32,31 @@ func newDraft(req *pageRequest) (any, error) {
 	return &draftPage{Document: current.Document, Version: current.Version}, nil
 }
 
+// newDraftPage returns the page with what the form has sent.
+func newDraftPage(req *pageRequest) *draftPage {
+	version, _ := strconv.ParseUint(req.form.Get("version"), 10, 64) // The check refuses a wrong version.
+	return &draftPage{Document: req.text("document"), Version: version}
+}
+
+// failed shows an error beside the document, so that the caller's text is not lost.
+func (p *draftPage) failed(req *pageRequest, err error) *draftPage {
+	p.Problem = problemOf(err)
+	req.status = p.Problem.status
+	return p
+}
+
 // submitDraft checks a document. It applies one only if the caller has seen the check of exactly this text.
 func submitDraft(req *pageRequest) (any, error) {
-	_, current, err := currentPolicy(req)
+	const applied = redirect("policy?done=applied")
+	p := newDraftPage(req)
+	inForce, current, err := currentPolicy(req)
 	if err != nil {
-		return nil, err
+		return p.failed(req, err), nil
 	}
 
-	p := &draftPage{Document: req.text("document")}
-	if p.Version, err = strconv.ParseUint(req.form.Get("version"), 10, 64); err != nil {
-		return nil, apierror.Invalid("the form does not say which version of the policy it replaces; open it again")
+	// A form that is sent again finds its own change.
+	if req.form.Get("apply") != "" && inForce.Version == p.Version+1 && inForce.Document == p.Document {
+		return applied, nil
 	}
 
 	p.check(req, current)
@@ -64,7 +67,7 @@ func submitDraft(req *pageRequest) (any, error) {
 	default:
 		_, err := call[*protocol.Policy](req, &protocol.PolicyApply{Expect: p.Version, Document: []byte(p.Document)})
 		if err == nil {
-			return redirect("policy"), nil
+			return applied, nil
 		}
 		p.Problem = problemOf(err)
 	}
@@ -73,7 +76,7 @@ func submitDraft(req *pageRequest) (any, error) {
 }
 
 // check fills the page with the draft's errors: a version conflict, compile errors, failed tests, and whether it would
-// lock the caller out. If the draft compiles, check also shows how the rules of the connected identities would change.
+// lock the caller out. If the draft compiles, check also lists the changes, as policy apply does.
 func (p *draftPage) check(req *pageRequest, current *policy.Policy) {
 	if current.Version() != p.Version {
 		p.addError(0, "version %d was applied in the meantime; make your changes in a new copy", current.Version())
@@ -106,50 +109,11 @@ func (p *draftPage) check(req *pageRequest, current *policy.Policy) {
 		p.Checked = fmt.Sprintf("%x", sha256.Sum256([]byte(p.Document)))
 	}
 
-	identities, missing := connectedIdentities(req)
-	p.Question = newQuestion(req, req.form, identities)
-	p.Connected = len(identities)
-	p.Missing = missing
+	p.Changes = policy.Changes(current, next)
+	p.Question = newQuestion(req, req.form)
 	p.Question.answer(next.For(p.Question.Identity), p.Document)
-	for _, id := range identities {
-		p.compare(id, rulesOf(current.For(id)), rulesOf(next.For(id)))
-	}
 }
 
 func (p *draftPage) addError(line int, format string, args ...any) {
 	p.Errors = append(p.Errors, policy.Error{Line: line, Text: fmt.Sprintf(format, args...)})
-}
-
-func (p *draftPage) compare(identity string, before, after map[string]bool) {
-	if maps.Equal(before, after) {
-		return
-	}
-	p.Changed++
-	if len(p.Changes) < listRows {
-		p.Changes = append(p.Changes, change{identity, without(after, before), without(before, after)})
-	}
-}
-
-// rulesOf returns the rules and requirements of an identity. It omits their lines, so that moving a rule is no change.
-func rulesOf(s *policy.Subject) map[string]bool {
-	rules := map[string]bool{}
-	for _, r := range s.Rights() {
-		effect := "deny"
-		if r.Allow {
-			effect = "allow"
-		}
-		rules[fmt.Sprintf("%s %v %s", effect, r.Verb, r.Pattern)] = true
-	}
-
-	if s.Requirements().HybridKex {
-		rules["require a post-quantum key exchange"] = true
-	}
-	if age := s.Requirements().MaxAge(); age > 0 {
-		rules["require a certificate younger than "+units.Duration(age).String()] = true
-	}
-	return rules
-}
-
-func without(all, except map[string]bool) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(all)), func(rule string) bool { return except[rule] })
 }

@@ -16,14 +16,17 @@ import (
 // functions are the helpers that templates can call.
 var functions = template.FuncMap{
 	"number": number, "plural": plural, "rate": rate, "link": link, "short": shortIdentity, "join": strings.Join,
+	"prefix":   strings.HasPrefix,
 	"relative": relative, "soon": expiresSoon, "verbs": policy.Verbs,
-	"bytes": func(n uint64) units.Bytes { return units.Bytes(n) },
-	"age":   age,
-	"minus": func(a, b int64) int64 { return a - b },
-	"span":  span,
-	"date":  func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateOnly) },
-	"clock": func(ms int64) string { return time.UnixMilli(ms).UTC().Format("15:04:05.000") },
-	"line":  func(s string) string { return oneLine([]byte(s), 300) },
+	"bytes":   func(n uint64) units.Bytes { return units.Bytes(n) },
+	"age":     age,
+	"minus":   func(a, b int64) int64 { return a - b },
+	"span":    span,
+	"date":    func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateOnly) },
+	"clock":   func(ms int64) string { return time.UnixMilli(ms).UTC().Format("15:04:05.000") },
+	"line":    func(s string) string { return oneLine([]byte(s), 300) },
+	"summary": summary,
+	"lines":   func(s string) string { return visible([]byte(s), textBytesMax, "\n\t") },
 
 	// A sentence may contain a name of the greatest length, and must not lose its end.
 	"sentence": func(s string) string { return oneLine([]byte(s), 600) },

@@ -2,6 +2,7 @@ package page
 
 import (
 	"cmp"
+	"fmt"
 	"math"
 	"slices"
 
@@ -15,9 +16,7 @@ type groupPage struct {
 	Partitions   int // the number of all partitions; Positions keeps only those with the most lag
 	Dead         *deadList
 	DeadProblem  *problem // why the caller may not list the dead records
-	Done         string   // the action that the caller has just confirmed
-	Count        int      // how many records that action has affected
-	Readable     int      // how many purged dead letters are still in their topic
+	MayPurge     bool     // the dead records
 	MayManage    bool
 
 	Expired, Filtered, Removed uint64
@@ -47,7 +46,7 @@ func loadGroup(req *pageRequest) (any, error) {
 	req.updateLive()
 	req.frame.Title = answer.Info.Name
 	p := &groupPage{GroupInfo: answer.Info, Partitions: len(answer.Info.Positions),
-		Done: req.Query("done"), MayManage: req.lacksOn(session.ManagingGroup, answer.Info.Name) == nil}
+		MayManage: req.lacksOn(session.ManagingGroup, answer.Info.Name) == nil}
 
 	// The totals cover all partitions, so add them up before the list is shortened.
 	for _, at := range p.Positions {
@@ -63,19 +62,42 @@ func loadGroup(req *pageRequest) (any, error) {
 		p.Positions = p.Positions[:listRows]
 	}
 
-	if p.Count, err = req.Int("count", 0, 0, math.MaxInt); err != nil {
-		return nil, err
-	}
-	if p.Readable, err = req.Int("readable", 0, 0, math.MaxInt); err != nil {
+	if err := reportCount(req); err != nil {
 		return nil, err
 	}
 	if p.Kafka() {
 		return p, nil
 	}
 
+	p.MayPurge = req.mayPurge(p.Name, p.DeadLetter)
 	p.DeadProblem = req.lacksOn(session.Consuming, p.Name)
 	if p.DeadProblem == nil {
 		p.Dead, err = listDead(req, protocol.DeadList{Group: p.Name, Max: recordRows}, req.Query("at"))
 	}
 	return p, err
+}
+
+// countMessages are the doneMessages that a group's page reports with the number of records.
+var countMessages = map[string]string{"replay": "Replayed %s.", "purge": "Purged %s.", "retry": "Due now: %s.",
+	"set-aside": "Set aside %s."}
+
+func reportCount(req *pageRequest) error {
+	message, hasCount := countMessages[req.Query("done")]
+	if !hasCount {
+		return nil
+	}
+
+	count, countErr := req.Int("count", 0, 0, math.MaxInt)
+	readable, readableErr := req.Int("readable", 0, 0, math.MaxInt)
+	req.frame.Done = fmt.Sprintf(message, plural(count, "record"))
+	if readable > 0 {
+		req.frame.Done += fmt.Sprintf(" Dead letters that stay readable in their topic: %s.", number(readable))
+	}
+	return cmp.Or(countErr, readableErr)
+}
+
+// mayPurge reports whether the caller may purge dead records of a group. deadLetterTopic is empty for parked ones.
+func (req *pageRequest) mayPurge(group, deadLetterTopic string) bool {
+	return req.lacksOn(session.ManagingGroup, group) == nil &&
+		(deadLetterTopic == "" || req.lacksOn(session.Managing, deadLetterTopic) == nil)
 }

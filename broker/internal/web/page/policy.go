@@ -3,10 +3,12 @@ package page
 import (
 	"cmp"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/identity/policy"
+	"github.com/waxwing-mq/waxwing/internal/principal"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -40,11 +42,33 @@ type question struct {
 	Requirements             policy.Requirements
 }
 
-func newQuestion(req *pageRequest, form url.Values, identities []string) *question {
-	q := &question{Identity: cmp.Or(strings.TrimSpace(form.Get("identity")), req.frame.Identity), Verb: form.Get("verb"),
+func newQuestion(req *pageRequest, form url.Values) *question {
+	identities := connectedIdentities(req)
+	typed := cmp.Or(strings.TrimSpace(form.Get("identity")), req.frame.Identity)
+	q := &question{Identity: fullIdentity(typed, req.frame.Identity, identities), Verb: form.Get("verb"),
 		Resource: strings.TrimSpace(form.Get("resource")), Identities: identities[:min(len(identities), suggestionsMax)]}
 	q.Own = q.Identity == req.frame.Identity
 	return q
+}
+
+// fullIdentity reverses shortIdentity. It takes the trust domain from a known identity with that short form, or else
+// from the first one that has a domain.
+func fullIdentity(typed, own string, connected []string) string {
+	if scheme, _ := principal.Split(typed); scheme != "" {
+		return typed
+	}
+
+	known := append([]string{own}, connected...)
+	if i := slices.IndexFunc(known, func(id string) bool { return shortIdentity(id) == typed }); i >= 0 {
+		return known[i]
+	}
+
+	for _, id := range known {
+		if scheme, segments := principal.Split(id); scheme == principal.SPIFFE {
+			return scheme + segments[0] + "/" + typed
+		}
+	}
+	return typed
 }
 
 // answer lists the rights of the identity, and decides the question if it is complete.
@@ -89,8 +113,7 @@ func currentPolicy(req *pageRequest) (*protocol.Policy, *policy.Policy, error) {
 }
 
 func loadPolicy(req *pageRequest) (any, error) {
-	identities, _ := connectedIdentities(req)
-	q := newQuestion(req, req.URL.Query(), identities)
+	q := newQuestion(req, req.URL.Query())
 
 	// Without admin, a caller may ask about its own rights, but does not see the document.
 	if lacks := req.lacks(policy.Admin); lacks != nil && q.Own {

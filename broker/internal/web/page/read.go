@@ -20,6 +20,9 @@ const (
 	creditBytes      = 256 << 10
 	creditRecords    = 1 << 40 // only bytes limit a read
 	bucketWait       = 3 * time.Second
+
+	// readTimeMax ends a list that a quota slows down, so that it can be continued before the page times out.
+	readTimeMax = 10 * time.Second
 )
 
 var errReadLimit = errors.New("the page has read as much as it may")
@@ -28,14 +31,16 @@ var errReadLimit = errors.New("the page has read as much as it may")
 type topicReader struct {
 	request *pageRequest
 	topic   *protocol.TopicInfo
+	began   time.Time
 	bytes   int // read so far
+	ranges  int // completed so far
 }
 
 // recordFunc gets a record that is valid during the call, and returns whether it wants more.
 type recordFunc func(offset int64, b *batch.Meta, r *batch.Record) bool
 
 // read passes the records from..end-1 of a partition to f, until f returns false. It returns errReadLimit once the page
-// has read readBytesMax.
+// has read readBytesMax, or for readTimeMax. The first range has no such limit, so that each page makes progress.
 func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) error {
 	req := t.request
 	stream := req.Session.NewStream()
@@ -55,7 +60,7 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 	// complete the range, the credit grows once by creditBytes. After that only used credit is returned.
 	r := offsetRange{req.caller, from, end, f}
 	for extra := creditBytes; err == nil && r.from < r.end; extra = 0 {
-		if t.bytes >= readBytesMax {
+		if t.ranges > 0 && (t.bytes >= readBytesMax || time.Since(t.began) > readTimeMax) {
 			return errReadLimit
 		}
 
@@ -71,6 +76,8 @@ func (t *topicReader) read(partition uint32, from, end int64, f recordFunc) erro
 			stream.Credit(used + extra)
 		}
 	}
+
+	t.ranges++
 
 	return err
 }

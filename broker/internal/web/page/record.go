@@ -2,13 +2,12 @@ package page
 
 import (
 	"bytes"
-	"fmt"
 	"math"
-	"strconv"
-	"strings"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/search"
 )
 
 // How much of a body is shown. All of it can be downloaded.
@@ -29,8 +28,11 @@ type recordPage struct {
 	Origin         *batch.Origin
 	Reason         string // for a dead record, why it was given up
 	URL, Back      string
-	Confirm        string // URL for replay and purge
+	Confirm        string // URL for replay and purge; "" if the caller may do neither
+	MayPurge       bool
 	Commands       []string
+	Status         *recordStatus // nil on the page of a dead record
+	Problem        *problem      // why the record itself is not shown
 
 	Key         string
 	Headers     [][2]string
@@ -46,7 +48,7 @@ type recordPage struct {
 }
 
 // loadRecord loads the page of one record, or its body as a download.
-func loadRecord(req *pageRequest) (data any, err error) {
+func loadRecord(req *pageRequest) (any, error) {
 	reader, err := readableTopic(req, req.Query("topic"))
 	if err != nil {
 		return nil, err
@@ -66,16 +68,39 @@ func loadRecord(req *pageRequest) (data any, err error) {
 
 	p := &recordPage{Topic: name, Partition: uint32(partition), Offset: int64(offset), Back: link("topic", "name", name),
 		URL:      link("record", "topic", name, "partition", partition, "offset", offset),
-		Commands: readCommands(req.Host, name, strconv.Itoa(partition), strconv.Itoa(offset), 1)}
+		Commands: readCommands(req.Host, name, search.Query{}, []recordRow{{Partition: uint32(partition), Offset: int64(offset)}})}
 
+	as := req.Query("as")
+	if as == "file" {
+		return p.read(reader, as)
+	}
+
+	// A queue deletes its finished records, and a worker's identity may lack subscribe. Their status is still of use.
+	p.Status = loadRecordStatus(req, name, p.Partition, p.Offset)
+	if len(p.Status.Groups) == 0 {
+		return p.read(reader, as)
+	}
+
+	p.Problem = req.lacksOn(session.Subscribing, name)
+	if p.Problem != nil {
+		return p, nil
+	}
+	if _, err := p.read(reader, as); err != nil {
+		p.Problem = problemOf(err)
+	}
+	return p, nil
+}
+
+// read returns what show does for the page's record.
+func (p *recordPage) read(reader *topicReader, as string) (data any, err error) {
 	// If the offset is beyond the end, or its record has expired or was deleted, data stays nil.
-	if p.Offset < partitions[partition].Next {
+	if p.Offset < reader.topic.Offsets[p.Partition].Next {
 		err = reader.read(p.Partition, p.Offset, p.Offset+1, func(_ int64, b *batch.Meta, r *batch.Record) bool {
 			p.TimeMs = b.TimeMs
 			p.Publisher = b.Publisher
 			p.PolicyVersion = b.PolicyVersion
 			p.Origin = b.Origin
-			data = p.show(r, req.Query("as"))
+			data = p.show(r, as)
 			return false
 		})
 	}
@@ -118,18 +143,4 @@ func (p *recordPage) show(r *batch.Record, as string) any {
 	}
 
 	return p
-}
-
-// readCommands returns a waxwing command and a curl command that read the same records.
-func readCommands(host, name, partition, from string, count int) []string {
-	flags := fmt.Sprintf("--from %s -n %d", from, count)
-	if partition != "" {
-		flags += " --partition " + partition
-	}
-	if strings.HasPrefix(name, "-") { // the name would be read as a flag
-		flags += " --"
-	}
-	url := link("https://"+host+"/v1/topics/"+name+"/records", "partition", partition, "from", from, "limit", count)
-	return []string{"waxwing sub " + flags + " " + name,
-		"curl --cert me.crt --key me.key --cacert roots.crt '" + strings.ReplaceAll(url, "'", "%27") + "'"}
 }

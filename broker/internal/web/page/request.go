@@ -37,6 +37,8 @@ type frame struct {
 	Identity              string
 	ExpiresMs             int64
 	Live                  string // the URL from which the script updates the page, if any
+	Done                  string // what the caller's last action has done
+	IsAdmin               bool
 	Page                  any
 }
 
@@ -45,7 +47,8 @@ func newPageRequest(ctx context.Context, r *api.Request, section string) *pageRe
 	self, leader := c.Nodes()
 	return &pageRequest{Request: r, ctx: ctx, caller: c, frame: frame{Title: section, Section: section,
 		Cluster: c.ClusterID(), Node: self, Leader: leader,
-		Identity: string(c.Peer.Principal), ExpiresMs: c.ExpiresMs()}}
+		Identity: string(c.Peer.Principal), ExpiresMs: c.ExpiresMs(), Done: doneMessages[r.Query("done")],
+		IsAdmin: c.Preview(session.Right{Verb: policy.Admin}, "").Allow}}
 }
 
 // load returns the data of a page. A GET reserves memory for building the page, and a POST for its form.
@@ -71,12 +74,23 @@ func (req *pageRequest) load(r route) (any, error) {
 	}
 
 	if err := req.checkSession(); err != nil {
-		if r.template == "overview" { // without a quorum, the state of the nodes can still be shown
-			return loadNodesOnly(req, err)
-		}
-		return nil, err
+		return req.loadUnavailable(r, err)
 	}
 	return r.load(req)
+}
+
+// loadUnavailable returns what a page can still show if the node serves no requests, as without a quorum.
+func (req *pageRequest) loadUnavailable(r route, err error) (any, error) {
+	switch {
+	case r.template == "overview":
+		return loadNodesOnly(req, err)
+	case req.form == nil:
+	case r.template == "draft":
+		return newDraftPage(req).failed(req, err), nil
+	case r.template == "newtopic", r.template == "publish", r.template == "reset":
+		return req.formPage(err), nil
+	}
+	return nil, err
 }
 
 // checkSession fails while the caller's rights may be outdated, and waits while the caller has too many unread answers.

@@ -34,6 +34,17 @@ func visible(text []byte, limit int, keep string) string {
 
 func oneLine(text []byte, limit int) string { return visible(text, limit, "") }
 
+// summary returns the first and the last line of an error. Python names the error in the last line of a traceback, and
+// most other languages in the first.
+func summary(reason string) string {
+	lines := strings.Split(strings.TrimSpace(reason), "\n")
+	first := oneLine([]byte(lines[0]), 300)
+	if len(lines) == 1 {
+		return first
+	}
+	return first + " … " + oneLine([]byte(strings.TrimSpace(lines[len(lines)-1])), 300)
+}
+
 // isBinary guesses from the first bytes whether a body is binary. It decodes a few bytes more than it judges, so that a
 // character that is cut in two does not count as invalid.
 func isBinary(body []byte) bool {

@@ -2,11 +2,16 @@
 "use strict";
 
 const updateMs = 2000;
+const staleMs = 5000; // without a successful update
 const $ = selector => document.querySelector(selector);
 const all = (selector, root = document) => [...root.querySelectorAll(selector)];
 const panel = $("#panel");
 let paused = false;
 let panelURL; // that was asked for last
+const listURL = location.href;
+let updatedAt = performance.now();
+let failure = ""; // why the last update has failed
+let submitted = false;
 
 // load gets a page as a document. Unlike fetch with DOMParser, it needs no exception from Trusted Types.
 function load(url) {
@@ -18,8 +23,15 @@ function load(url) {
   });
 }
 
-function showStatus(text) {
-  $("#status").textContent = paused ? "Updates are paused: press p" : text;
+// showStatus marks the figures whenever they may be old. It runs on a timer, because a frozen node sends no error.
+function showStatus() {
+  if (document.hidden) updatedAt = Math.max(updatedAt, performance.now() - updateMs); // such a tab gets no updates
+  const ageMs = performance.now() - updatedAt;
+  const silence = ageMs > staleMs ? `Out of date: no response for ${Math.round(ageMs / 1000)} s` : "";
+  const outdated = paused ? "Updates are paused: press p" : failure || silence;
+  const held = $("[data-live].stale") ? "Not updated while you point at it or select it" : "";
+  document.body.classList.toggle("stale", outdated !== "");
+  $("#status").textContent = outdated || held;
 }
 
 // morph makes a node equal to another. It keeps the nodes that it can, and with them focus and scroll position.
@@ -47,15 +59,21 @@ async function update() {
   const {status, response} = await load(document.body.dataset.source);
   if (status !== 200 || !response) {
     const final = status === 403 || status === 404;
-    showStatus(final ? "Out of date: reload to see why" : "Out of date: trying again");
+    failure = final ? "Out of date: reload to see why" : "Out of date: trying again";
+    showStatus();
     return !final;
   }
-  showStatus("");
+  failure = "";
+  updatedAt = performance.now();
   const pointed = $("main a:hover"), top = pointed?.getBoundingClientRect().top;
   for (const region of all("[data-live]")) {
     const next = response.getElementById(region.id);
-    if (next && !disturbs(region, next)) morph(region, next);
+    if (!next) continue;
+    region.classList.remove("stale");
+    if (!disturbs(region, next)) morph(region, next);
+    else if (!region.isEqualNode(next)) region.classList.add("stale");
   }
+  showStatus();
   if (pointed?.isConnected) scrollBy(0, pointed.getBoundingClientRect().top - top);
   markOpenRow();
   return true;
@@ -69,7 +87,8 @@ function markOpenRow() {
   for (const row of all(".row[data-panel]")) row.ariaCurrent = row.href === panelURL?.split("&as=")[0] ? "true" : null;
 }
 
-async function openPanel(url) {
+// showPanel opens a record beside the list.
+async function showPanel(url) {
   panelURL = url;
   const record = (await load(url)).response?.getElementById("record");
   if (panelURL !== url) return;
@@ -79,7 +98,15 @@ async function openPanel(url) {
   markOpenRow();
 }
 
+// openPanel also puts the record's own address into the address bar. Back then closes the panel.
+function openPanel(url) {
+  if (history.state?.panel) history.replaceState({panel: url}, "", url);
+  else history.pushState({panel: url}, "", url);
+  showPanel(url);
+}
+
 function closePanel() {
+  if (history.state?.panel && panel) history.replaceState(null, "", listURL);
   panel?.replaceChildren();
   $(".row[aria-current]")?.focus();
   panelURL = undefined;
@@ -108,12 +135,19 @@ function moveRow(step) {
   if (panelURL && row?.matches("[data-panel]")) openPanel(row.href);
 }
 
+function togglePause() {
+  if (!document.body.dataset.source) return;
+  paused = !paused;
+  updatedAt = performance.now();
+  showStatus();
+}
+
 const keys = {
   "/": () => $("#search") ? ($("#search").focus(), $("#search").select()) : location.assign("topics#search"),
   "?": () => $("#keys").togglePopover(),
   j: () => moveRow(1),
   k: () => moveRow(-1),
-  p: () => { paused = !paused; showStatus(""); },
+  p: togglePause,
 };
 all("nav a").forEach((link, i) => keys[i + 1] = () => link.click());
 
@@ -125,7 +159,24 @@ addEventListener("keydown", event => {
   keys[event.key]();
 });
 
+addEventListener("popstate", event => {
+  if (event.state?.panel && panel) showPanel(event.state.panel);
+  else if (panel) closePanel();
+  else if (location.pathname !== new URL(listURL).pathname) location.reload(); // Back, after a record was reloaded
+});
+
+// A form acts once. The page that follows it is a new one, unless the user comes back or stops the request.
+addEventListener("submit", event => {
+  if (event.target.method !== "post") return;
+  if (submitted) event.preventDefault();
+  submitted = true;
+  setTimeout(() => submitted = false, staleMs);
+});
+addEventListener("pageshow", () => submitted = false);
+
 addEventListener("click", event => {
+  // The second half of a double click may land on the next page, where Pause has become Resume.
+  if (event.detail > 1 && event.target.closest("button, .button")) return event.preventDefault();
   if ($("textarea") && event.target.matches("[href^='#L']")) {
     event.preventDefault();
     return selectLine($("textarea"), Number(event.target.hash.slice(2)));
@@ -139,4 +190,13 @@ addEventListener("click", event => {
 
 const decidingLine = $(".document [aria-current]");
 if (decidingLine) $(".document").scrollTop = decidingLine.offsetTop - $(".document").clientHeight / 2;
-if (document.body.dataset.source) setTimeout(updateLoop, updateMs);
+if (document.body.dataset.source) {
+  setTimeout(updateLoop, updateMs);
+  setInterval(showStatus, 1000);
+}
+
+// A search goes on by itself until it has found a record.
+if ($("#stop")) {
+  const next = setTimeout(() => location.replace($("#onward").href), 200);
+  $("#stop").onclick = () => { clearTimeout(next); stop(); $("#stop").remove(); };
+}
