@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 )
 
@@ -9,7 +10,7 @@ import (
 // would revive the certificates that have ended without it.
 func (r *Replica) PolicyCommand(set *state.SetPolicy) []byte {
 	view := r.View()
-	if !view.KeepsReadmissions() {
+	if !view.Has(feature.Readmissions) {
 		return state.Encode(set)
 	}
 

@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -22,9 +23,6 @@ import (
 const (
 	// policyFileInterval is how often a node looks for an edit of policy.file.
 	policyFileInterval = 10 * time.Second
-
-	// policyEditsSince is the first cluster version in which an edit of policy.file takes effect.
-	policyEditsSince format.ClusterVersion = 4
 
 	// causeBytesMax keeps a long list of errors out of the status.
 	causeBytesMax = 512
@@ -148,7 +146,7 @@ func (n *Node) reviewPolicyFileLocked() (_ *policyEdit, problem error) {
 	}
 
 	baseline := datadir.ReadPolicyBaseline(n.options.DataDir)
-	seen := datadir.PolicyBaseline{Hash: policy.Digest(file), AppliesEdits: view.ClusterVersion() >= policyEditsSince}
+	seen := datadir.PolicyBaseline{Hash: policy.Digest(file), AppliesEdits: view.Has(feature.PolicyEdits)}
 	if seen == baseline {
 		return nil, nil
 	}
@@ -179,7 +177,7 @@ func (n *Node) checkEdit(file []byte, baseline datadir.PolicyBaseline, current s
 	case baseline.Hash != policy.Digest(current.Document):
 		return fmt.Errorf("the file was not based on version %d of the policy, and could undo it", current.Version)
 	case !baseline.AppliesEdits:
-		return fmt.Errorf("a node applies only edits that are made at cluster version %d or later", policyEditsSince)
+		return fmt.Errorf("a node applies only edits that are made at cluster version %d or later", feature.PolicyEdits)
 	case !n.store.Replica.Votes():
 		return errors.New("only a voter applies its file")
 	}

@@ -1,17 +1,11 @@
 package state
 
 import (
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/identity/renewalchain"
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/internal/format"
 )
-
-// lastDaysSince is the cluster version from which the state knows that a certificate cannot be renewed.
-const lastDaysSince format.ClusterVersion = 3
-
-// KnowsLastDays reports whether the cluster takes IssueLimitedCertificate.
-func (v *View) KnowsLastDays() bool { return v.clusterVersion >= lastDaysSince }
 
 // IssueLimitedCertificate is IssueCertificate for a certificate that is not renewed beyond a time.
 type IssueLimitedCertificate struct {
@@ -51,7 +45,7 @@ func (cm *certificateMachine) isDispensable(l RenewalChain) bool {
 	if cm.expiredLongAgo(l) {
 		return true
 	}
-	if !v.KnowsLastDays() || !l.expiredBy(v.timeMs) {
+	if !v.Has(feature.LastDays) || !l.expiredBy(v.timeMs) {
 		return false
 	}
 

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -141,7 +142,7 @@ func (m *Machine) onUnfence(_ *Unfence, e *Effects) Result {
 	}
 
 	least := fencing.epoch + 1
-	if m.next.KeepsKafkaLeaders() {
+	if m.next.Has(feature.KafkaLeaders) {
 		least = max(least, m.next.NextEpoch(time.UnixMilli(m.next.timeMs), least))
 	}
 

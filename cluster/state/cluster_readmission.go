@@ -39,11 +39,6 @@ func (r Readmission) compare(other Readmission) int {
 	return cmp.Or(strings.Compare(r.Key, other.Key), cmp.Compare(r.AboveMs, other.AboveMs))
 }
 
-// KeepsReadmissions reports whether the cluster version allows SetReadmittingPolicy.
-func (v *View) KeepsReadmissions() bool {
-	return v.clusterVersion >= handlers[kindSetReadmittingPolicy].since
-}
-
 // Readmissions returns the recent readmissions, sorted by key. The result is read-only.
 func (v *View) Readmissions() []Readmission { return v.readmissions }
 

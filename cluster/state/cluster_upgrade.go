@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
@@ -32,11 +33,11 @@ func (m *Machine) onFinalizeUpgrade(c *FinalizeUpgrade, e *Effects) Result {
 
 // raiseClusterVersion raises the cluster version, and converts the state if the new version needs that.
 func (m *Machine) raiseClusterVersion(to format.ClusterVersion) {
-	hadAttachments := m.next.HasAttachments()
+	hadAttachments := m.next.Has(feature.Attachments)
 	m.next.clusterVersion = max(m.next.clusterVersion, to)
 	m.producers.separateKafkaProducers()
 
-	if m.next.HasAttachments() && !hadAttachments {
+	if m.next.Has(feature.Attachments) && !hadAttachments {
 		m.queues.attachAllThatCount()
 	}
 }
@@ -54,6 +55,9 @@ func checkClusterVersion(c command) error {
 
 // ClusterVersion decides which formats the cluster writes.
 func (v *View) ClusterVersion() format.ClusterVersion { return v.clusterVersion }
+
+// Has reports whether a rule applies in the cluster's version.
+func (v *View) Has(f feature.Feature) bool { return v.clusterVersion >= format.ClusterVersion(f) }
 
 // NeedsUpgrade reports whether a command is newer than the cluster version. It must not be proposed: a node may still
 // run the old program, or go back to it.

@@ -1,10 +1,6 @@
 package state
 
-import "github.com/waxwing-mq/waxwing/internal/format"
-
-// groupSharesSince is the first cluster version in which a full group leaves room for the other groups of its creator,
-// and can still acknowledge.
-const groupSharesSince format.ClusterVersion = 2
+import "github.com/waxwing-mq/waxwing/cluster/state/feature"
 
 // smallGroupBytes is enough for a few cursors and some dozen retries.
 const smallGroupBytes = 4 << 10
@@ -29,7 +25,7 @@ func (gm *groupMachine) reserveGroupBytes(g *Group, want groupGrowth) (Result, b
 	}
 
 	limits := m.limits
-	if want.finishes && m.next.clusterVersion >= groupSharesSince {
+	if want.finishes && m.next.Has(feature.GroupShares) {
 		limits.OneGroupBytes += limits.OneGroupBytes / 2
 		limits.PrincipalGroupBytes += limits.PrincipalGroupBytes / 2
 		limits.GroupBytes += limits.GroupBytes / 2

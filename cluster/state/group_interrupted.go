@@ -1,13 +1,10 @@
 package state
 
 import (
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
-
-// interruptionsSince is the first cluster version in which a release marks its record as interrupted.
-const interruptionsSince format.ClusterVersion = 4
 
 // interruption is the empty value for a record that a worker started, and whose delivery ended without using up an
 // attempt. The mark keeps the record from expiring. A failure, a postponement or a replay needs none: each has its own.
@@ -18,7 +15,7 @@ func (interruption) fields(*codec.Fields) {}
 
 // noteInterruption marks the record of a release, unless no worker has started it.
 func (gm *groupMachine) noteInterruption(g *Group, part *partition, release *Settlement) {
-	if gm.m.next.clusterVersion < interruptionsSince || release.Attempt == 0 {
+	if !gm.m.next.Has(feature.Interruptions) || release.Attempt == 0 {
 		return
 	}
 

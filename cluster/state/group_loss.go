@@ -3,14 +3,11 @@ package state
 import (
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
-
-// recentLossSince is the first cluster version in which a cursor remembers when it has lost records.
-const recentLossSince format.ClusterVersion = 4
 
 // LossRecentFor is how long a loss counts as recent, from the group's next settlement in the partition.
 const LossRecentFor = time.Hour
@@ -43,7 +40,7 @@ func (gm *groupMachine) noteLoss(stored, changed *Cursor) {
 		lostBefore = stored.Lost
 	}
 
-	if v := gm.m.next; v.clusterVersion >= recentLossSince && changed.Lost > lostBefore {
+	if v := &gm.m.next; v.Has(feature.RecentLoss) && changed.Lost > lostBefore {
 		changed.recentLoss = recentLoss{changed.recentLoss.recordsAt(v.timeMs) + changed.Lost - lostBefore, v.timeMs}
 	}
 }

@@ -11,9 +11,6 @@ func (gm *groupMachine) onSettleAndPostpone(c *SettleAndPostpone, e *Effects) Re
 	return gm.onSettle(&c.Settle, e)
 }
 
-// CanPostpone reports whether the cluster version has the command SettleAndPostpone.
-func (v *View) CanPostpone() bool { return v.clusterVersion >= handlers[kindSettleAndPostpone].since }
-
 // Counted returns how many of the record's deliveries, up to the one with the given number, count as attempts. For the
 // current delivery that is at least 1. For one that is over it can be too low, so that it never makes a record dead.
 func (a Attempt) Counted(delivery uint64) uint64 { return delivery - min(a.Postponed, delivery) }

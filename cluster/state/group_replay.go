@@ -3,6 +3,7 @@ package state
 import (
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -185,7 +186,7 @@ func (gm *groupMachine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 		case part == nil: // The topic was deleted meanwhile.
 		case part.name == c.DeadLetter:
 			r.Count += settleDeadLetters(gm.editCursor(g, part), part, s.Offset, s.Count)
-			if m.next.clusterVersion < keptLettersSince {
+			if !m.next.Has(feature.KeptLetters) {
 				m.topics.trim(part, gm.editCursor(g, part).AckFloor, e)
 			}
 		default:
@@ -196,7 +197,7 @@ func (gm *groupMachine) onPurgeDead(c *PurgeDead, e *Effects) Result {
 		}
 	}
 
-	if m.next.clusterVersion >= keptLettersSince {
+	if m.next.Has(feature.KeptLetters) {
 		m.queues.deletePurgedLetters(g, c, e)
 	}
 	return r

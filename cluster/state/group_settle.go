@@ -3,8 +3,8 @@ package state
 import (
 	"math"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -36,12 +36,9 @@ const (
 // Delays reports whether the records stay unsettled, and are delivered again after Settlement.DelayMs.
 func (op SettleOp) Delays() bool { return op == SettleRetry || op == SettlePostpone }
 
-// longReasonsSince is the first cluster version that keeps as much of a retry's reason as of a dead record's.
-const longReasonsSince format.ClusterVersion = 4
-
 // RetryReasonBytesMax returns the longest Settlement.Reason that all nodes can decode.
 func (v *View) RetryReasonBytesMax() int {
-	if v.clusterVersion < longReasonsSince {
+	if !v.Has(feature.LongReasons) {
 		return 200
 	}
 	return reasonBytesMax

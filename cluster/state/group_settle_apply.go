@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -196,7 +197,7 @@ func (gm *groupMachine) appendDeadLetter(g *Group, cur *Cursor, c *Settle, s *Se
 	}
 
 	// This count outlasts the topic of the record. Cluster version 1 does not have it.
-	if m.next.HasAttachments() {
+	if m.next.Has(feature.DeadCounts) {
 		gm.editCursor(g, target).Dead++
 	}
 

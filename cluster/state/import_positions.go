@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -225,7 +226,7 @@ func (v *View) formerGroups(t *Topic, cursors []cursorKey) (list []*formerGroup)
 	slices.Sort(names)
 
 	for _, name := range slices.Compact(names) {
-		former := &formerGroup{name: name, lasting: v.attachments.history(name).lasting || !v.HasAttachments()}
+		former := &formerGroup{name: name, lasting: v.attachments.history(name).lasting || !v.Has(feature.Attachments)}
 		g, isNative := v.Group(name)
 		if isNative {
 			former.id = g.ID
@@ -237,7 +238,7 @@ func (v *View) formerGroups(t *Topic, cursors []cursorKey) (list []*formerGroup)
 		if a := v.Attachment(t.Name, name); a != nil {
 			former.attached = true
 			former.attachment = *a
-		} else if t.Spec.Queue && !v.HasAttachments() {
+		} else if t.Spec.Queue && !v.Has(feature.Attachments) {
 			// The group gets the attachment that the upgrade would have given it.
 			former.attached = !isNative || UsesTopic(&g.Spec, t.Name)
 			former.attachment.Subscribers = !isNative

@@ -35,11 +35,6 @@ func (t KafkaGroupType) String() string {
 	return "classic"
 }
 
-// HasKafkaConsumers reports whether the cluster version allows groups of the type KafkaConsumerGroup.
-func (v *View) HasKafkaConsumers() bool {
-	return v.clusterVersion >= CommandSince(byte(kindChangeConsumers))
-}
-
 // KafkaConsumer is the part of a KafkaMember that only the consumer protocol uses. Views share its slices, so copy them
 // before you change them.
 type KafkaConsumer struct {

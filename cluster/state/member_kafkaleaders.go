@@ -39,9 +39,6 @@ func (v *memberView) KafkaLeaders() *KafkaLeaders { return &v.kafkaLeaders }
 // KafkaLeaderEpoch returns the leader epoch of all partitions. It starts at the Epoch, and never falls.
 func (v *View) KafkaLeaderEpoch() Epoch { return v.epoch + v.kafkaLeaders.rises }
 
-// KeepsKafkaLeaders reports whether the cluster version allows SetKafkaLeaders.
-func (v *View) KeepsKafkaLeaders() bool { return v.clusterVersion >= 4 }
-
 // Matches reports whether c would change nothing.
 func (k *KafkaLeaders) Matches(c *SetKafkaLeaders) bool {
 	return !k.Stale && k.Leader == c.Leader && slices.Equal(k.Offline, c.Offline)

@@ -6,8 +6,8 @@ import (
 	"math"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -15,9 +15,6 @@ import (
 // IdempotencyTTL is how long an idempotency key is remembered. Time in which the whole cluster was stopped does not
 // count.
 const IdempotencyTTL = 10 * time.Minute
-
-// newerTopicsSince is the first cluster version that refuses a repeat for a topic that is newer than its key.
-const newerTopicsSince format.ClusterVersion = 2
 
 // idempotencyKey is what the machine remembers of a PlainPublish. It never changes.
 type idempotencyKey struct {
@@ -77,7 +74,7 @@ func (pm *producerMachine) deduplicate(c *PlainPublish, restorable bool, store f
 	m := pm.m
 	hash := sha256.Sum256([]byte(c.Publish.Principal))
 	id := idempotencyID{[16]byte(hash[:]), c.Key}
-	checksTopics := m.next.clusterVersion >= newerTopicsSince
+	checksTopics := m.next.Has(feature.NewerTopics)
 
 	if k := pm.keys.byID[id]; k != nil {
 		r := k.repeat(c)

@@ -7,13 +7,8 @@ import (
 	"maps"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 )
-
-// kafkaProducersSince is the cluster version from which Kafka's producers have a set of their own. A forgotten one may
-// continue at any sequence, so its repeat would be stored twice. That set therefore refuses new windows instead of
-// evicting recent ones.
-const kafkaProducersSince format.ClusterVersion = 2
 
 const (
 	// kafkaWindowKept is how long a window is safe from eviction. By default, librdkafka repeats a batch for that long,
@@ -27,7 +22,7 @@ const (
 // setOf returns the set that a producer belongs in.
 func (pm *producerMachine) setOf(id [16]byte) *producers {
 	prefix := string(id[:8]) // See KafkaProducer.
-	if pm.m.next.clusterVersion >= kafkaProducersSince && (prefix == "kafka\x00\x00\x00" || prefix == "kafkatxn") {
+	if pm.m.next.Has(feature.KafkaProducers) && (prefix == "kafka\x00\x00\x00" || prefix == "kafkatxn") {
 		return pm.kafka
 	}
 	return pm.native

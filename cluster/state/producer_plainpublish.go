@@ -17,7 +17,7 @@ type PlainPublish struct {
 	Publish Publish
 
 	// UntracedDigest is a hash of the request without its trace headers; a repeat may match it instead. Zero means that
-	// it equals Digest. Any other value needs View.KeepsUntracedDigests.
+	// it equals Digest. Any other value needs cluster version 2.
 	UntracedDigest [16]byte
 }
 

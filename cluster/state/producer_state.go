@@ -6,7 +6,7 @@ type producerMachine struct {
 	m *Machine
 
 	native *producers
-	kafka  *producers // see kafkaProducersSince
+	kafka  *producers // see feature.KafkaProducers
 	keys   *idempotencyKeys
 
 	decoded Publish       // reused for decoding each publish

@@ -14,11 +14,6 @@ const (
 	untracedOverheadBytes = 1 + 18
 )
 
-// KeepsUntracedDigests reports whether the cluster version allows commands with an UntracedDigest.
-func (v *View) KeepsUntracedDigests() bool {
-	return v.clusterVersion >= handlers[kindUntracedPublish].since
-}
-
 // appendKeyedHead begins a command of the kind usual, or of the kind wrapper if it has an untraced digest.
 func appendKeyedHead(dst []byte, usual, wrapper kind, fields int, untraced [16]byte) []byte {
 	if untraced == [16]byte{} {

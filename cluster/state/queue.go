@@ -8,6 +8,7 @@ import (
 	"math/bits"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -25,7 +26,7 @@ type Queue struct {
 
 // Queues returns the queues that may delete records, by name: they await no review, and some group empties them.
 func (v *View) Queues() (list []*Queue) {
-	if !v.HasAttachments() {
+	if !v.Has(feature.Attachments) {
 		list = v.queuesWithMatchingGroups()
 	}
 
@@ -42,7 +43,7 @@ func (v *View) Queues() (list []*Queue) {
 // Queue returns a topic that is a queue, with the groups that count for it.
 func (v *View) Queue(t *Topic) *Queue {
 	var names []topic.Name
-	if !v.HasAttachments() {
+	if !v.Has(feature.Attachments) {
 		names = v.MatchingGroups(t.Name)
 	}
 	for _, a := range v.attachments.ofQueue(t.Name) {
@@ -287,7 +288,7 @@ func merged(list []OffsetRange) []OffsetRange {
 // They lie after the highest Kafka commit of a consumer, and before the start of every native group without filters.
 // The range may be empty.
 func (q *Queue) unconsumed(id topic.PartitionID) OffsetRange {
-	if !q.view.HasAttachments() && len(q.kafka) > 0 { // In cluster version 1, every commit is that of a consumer.
+	if !q.view.Has(feature.Attachments) && len(q.kafka) > 0 { // In cluster version 1, every commit is that of a consumer.
 		return OffsetRange{}
 	}
 
@@ -445,7 +446,7 @@ func (v *View) checkFilters(s, before *GroupSpec, rights *QueueRights) error {
 		attaches[right.Queue] = true
 	}
 
-	isChecked := func(t *Topic) bool { return !v.HasAttachments() || attaches[t.Incarnation] }
+	isChecked := func(t *Topic) bool { return !v.Has(feature.Attachments) || attaches[t.Incarnation] }
 	if t := v.UnconsumedQueue(s, before, isChecked); t != nil {
 		return fmt.Errorf("the queue %s needs a group without filters first, because a group with filters leaves some "+
 			"records unhandled; create one, or use one queue for each kind of record", t.Name)
@@ -462,7 +463,7 @@ func (v *View) UnconsumedQueue(s, before *GroupSpec, selects func(*Topic) bool) 
 	}
 
 	isConsumed := func(t *Topic) bool { return v.Queue(t).isConsumed() }
-	if !v.HasAttachments() { // Queue would then make a pass over all groups for each queue.
+	if !v.Has(feature.Attachments) { // Queue would then make a pass over all groups for each queue.
 		consumed := map[topic.Name]bool{}
 		for _, q := range v.Queues() {
 			consumed[q.Name] = true
@@ -518,7 +519,7 @@ func (qm *queueMachine) checkNewQueue(t *Topic) error {
 		}
 
 		// The queue will keep the dead records that its cursors list, as they do after the restore of a former queue.
-		if m.next.HasAttachments() {
+		if m.next.Has(feature.FormerQueues) {
 			dead -= harmless
 			letters -= min(letters, qm.trackedDeadLetters(g))
 		}
@@ -564,7 +565,7 @@ func (d *deadLetterCounter) unsettled(g *Group) (count uint64, hasCursor bool) {
 // keepFormerDeadJobs is called when a topic becomes a queue. If it was one before, it keeps the dead jobs of that time.
 func (qm *queueMachine) keepFormerDeadJobs(t *Topic) {
 	m := qm.m
-	if !m.next.HasAttachments() { // Cluster version 1 must apply the entry as it always did.
+	if !m.next.Has(feature.FormerQueues) { // Cluster version 1 must apply the entry as it always did.
 		return
 	}
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -78,7 +79,7 @@ func withNewest[T any](list []T, item T) []T {
 
 // Changes reports whether the command would change this state. Most joins and commits need no command.
 func (c *AttachGroup) Changes(v *View) bool {
-	if !v.HasAttachments() {
+	if !v.Has(feature.Attachments) {
 		return false
 	}
 
@@ -98,7 +99,7 @@ func (c *AttachGroup) Changes(v *View) bool {
 // apply carries out a plan. The caller has checked the limits, and has stored the group.
 func (qm *queueMachine) apply(plan *attachPlan) {
 	view := &qm.m.next
-	if !view.HasAttachments() {
+	if !view.Has(feature.Attachments) {
 		return
 	}
 
@@ -229,7 +230,7 @@ func (qm *queueMachine) storeHistory(h *groupHistory) {
 // makeLasting keeps the attachments of a Kafka group from expiring.
 func (qm *queueMachine) makeLasting(group topic.Name) {
 	old := qm.attachments.history(group)
-	if old.lasting || !qm.m.next.HasAttachments() || qm.m.dryRun {
+	if old.lasting || !qm.m.next.Has(feature.Attachments) || qm.m.dryRun {
 		return
 	}
 
@@ -241,7 +242,7 @@ func (qm *queueMachine) makeLasting(group topic.Name) {
 // rememberUser notes that an identity has used a group.
 func (qm *queueMachine) rememberUser(group topic.Name, principal string) {
 	view := &qm.m.next
-	if !view.HasAttachments() || qm.m.dryRun {
+	if !view.Has(feature.Attachments) || qm.m.dryRun {
 		return
 	}
 
@@ -264,7 +265,7 @@ func (qm *queueMachine) rememberMembers(group topic.Name, members []KafkaMember)
 // rememberSubscriptions keeps the subscriptions of a Kafka group's last members while the group is empty, because a
 // queue may appear while they restart.
 func (qm *queueMachine) rememberSubscriptions(g *KafkaGroup, before *KafkaGeneration) {
-	if !qm.m.next.HasAttachments() || qm.m.dryRun {
+	if !qm.m.next.Has(feature.Attachments) || qm.m.dryRun {
 		return
 	}
 
@@ -295,7 +296,7 @@ func (qm *queueMachine) forgetGroup(name topic.Name) {
 func (qm *queueMachine) followTopic(name topic.Name, isQueue bool) {
 	view := &qm.m.next
 	_, wasQueue := btree.Get(&qm.attachments.reviews, name)
-	if !view.HasAttachments() || qm.m.dryRun || isQueue == wasQueue {
+	if !view.Has(feature.Attachments) || qm.m.dryRun || isQueue == wasQueue {
 		return
 	}
 

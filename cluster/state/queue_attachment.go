@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/btree"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -21,9 +21,6 @@ import (
 //	                                 ^                                          |
 //	                                 +------------------------------------------+
 //	                  a command of a matching group was prepared before the queue existed
-
-// attachmentsSince is the first cluster version with attachments.
-const attachmentsSince format.ClusterVersion = 2
 
 // GroupUsersMax is how many identities a group or an attachment remembers. The oldest one makes room for a new one.
 const GroupUsersMax = 1_000
@@ -149,10 +146,6 @@ func (a *attachments) history(group topic.Name) *groupHistory {
 	return &groupHistory{group: group}
 }
 
-// HasAttachments reports whether queues keep records only for attached groups. In cluster version 1, they keep records
-// for every group that matches.
-func (v *View) HasAttachments() bool { return v.clusterVersion >= attachmentsSince }
-
 // Attachment returns the attachment of a group to a queue, or nil.
 func (v *queueView) Attachment(queue, group topic.Name) *Attachment {
 	a, _ := btree.Get(&v.attachments.byQueue, namePair(queue, group))
@@ -201,7 +194,7 @@ func (v *View) GroupUsers(name topic.Name) []string {
 // QueuesOf returns the queues that a group with these settings consumes, or that get its dead letters.
 func (v *View) QueuesOf(s *GroupSpec) (queues []*Topic) {
 	// Every queue has a review, so a cluster without queues can skip the walk over the topics.
-	if v.HasAttachments() && btree.Len(&v.attachments.reviews) == 0 {
+	if v.Has(feature.Attachments) && btree.Len(&v.attachments.reviews) == 0 {
 		return nil
 	}
 
@@ -271,7 +264,7 @@ func usesTopics(s *GroupSpec) func(topic.Name) bool {
 
 // countsFor reports whether a topic is one of the CountingQueues of a native group.
 func (v *View) countsFor(g *Group, t *Topic) bool {
-	if !v.HasAttachments() {
+	if !v.Has(feature.Attachments) {
 		return t.Spec.Queue && UsesTopic(&g.Spec, t.Name)
 	}
 
@@ -280,7 +273,7 @@ func (v *View) countsFor(g *Group, t *Topic) bool {
 
 // CountingQueues returns the queues that keep records for a group of either kind.
 func (v *View) CountingQueues(group topic.Name) []*Topic {
-	if !v.HasAttachments() {
+	if !v.Has(feature.Attachments) {
 		return v.MatchingQueues(group)
 	}
 

@@ -5,16 +5,8 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/internal/btree"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
-
-// RefusingQueuesSince is the first cluster version in which a full queue refuses publishes. No command depends on it.
-// But an older node would admit every publish, and delete jobs once it leads.
-const RefusingQueuesSince format.ClusterVersion = 4
-
-// QueuesRefuse reports whether max_records and max_bytes of a queue refuse publishes, instead of deleting jobs.
-func (v *View) QueuesRefuse() bool { return v.clusterVersion >= RefusingQueuesSince }
 
 // Backlog returns the offsets of a partition that count toward the queue's limits, in order: those that a consuming
 // group has yet to finish, or all if no group can empty the queue. Dead records are not among them.

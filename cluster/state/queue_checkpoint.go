@@ -1,6 +1,7 @@
 package state
 
 import (
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -147,7 +148,7 @@ func (qm *queueMachine) checkQueues() (err error) {
 	view := &qm.m.next
 	view.Topics("", func(t *Topic) bool {
 		_, listed := btree.Get(&qm.attachments.reviews, t.Name)
-		if t.Spec.Queue && listed != view.HasAttachments() {
+		if t.Spec.Queue && listed != view.Has(feature.Attachments) {
 			err = checkpointError("the list of queues does not fit the queue %q", t.Name)
 		}
 		return err == nil

@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -86,7 +87,7 @@ func (v *queueView) kafkaChoosers(g *KafkaGroup, queue *Topic) (list []string, a
 // historyAfter returns the history that a group has after a change that gives it the settings next.
 func (v *View) historyAfter(g *Group, c *AlterGroup, next *GroupSpec) *groupHistory {
 	old := v.attachments.history(g.Name)
-	if !v.HasAttachments() {
+	if !v.Has(feature.Attachments) {
 		return old
 	}
 

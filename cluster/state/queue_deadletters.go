@@ -1,13 +1,10 @@
 package state
 
 import (
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/btree"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
-
-// keptLettersSince is the first cluster version in which deleting a dead letter never goes unnoticed.
-const keptLettersSince format.ClusterVersion = 4
 
 // GroupWithDeadLetters returns a group that can replay a dead letter from the queue, or nil. It may be detached.
 func (q *Queue) GroupWithDeadLetters() *Group {
@@ -30,7 +27,7 @@ func (q *Queue) GroupWithDeadLetters() *Group {
 // replayed or purged. Otherwise keepFormerDeadJobs could not tell them from deleted ones, and would park their jobs.
 func (qm *queueMachine) forgetSettledLetters(t *Topic) {
 	m := qm.m
-	if m.next.clusterVersion < keptLettersSince {
+	if !m.next.Has(feature.KeptLetters) {
 		return
 	}
 	m.groups.flushCursors()
@@ -53,7 +50,7 @@ func (qm *queueMachine) forgetSettledLetters(t *Topic) {
 // its dead letter or with its original, whichever is deleted first.
 func (qm *queueMachine) loseDeadJobs(part *partition, below topic.Offset) {
 	m := qm.m
-	if m.next.clusterVersion < keptLettersSince || isInternal(part.name) {
+	if !m.next.Has(feature.KeptLetters) || isInternal(part.name) {
 		return
 	}
 

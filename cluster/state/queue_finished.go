@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sort"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/btree"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -16,9 +16,6 @@ import (
 //   - A native group that starts in a queue, or is reset, has the finished jobs settled in its cursor.
 //   - A Kafka group has one offset, and a removed group leaves no cursor. So the queue stores its finished jobs before
 //     a Kafka group is attached or moves back, and before any group is detached.
-
-// finishedJobsSince is the first cluster version in which no group gets a finished job.
-const finishedJobsSince format.ClusterVersion = 4
 
 // FinishedJobs are offsets in one partition of a queue. The ranges are sorted, do not touch, and are read-only.
 type FinishedJobs []OffsetRange
@@ -126,7 +123,7 @@ func (v *View) ReadsInKafkaGroup(queue topic.Name, principal string) bool {
 // each dead or failed job.
 func (q *Queue) FinishedJobs(id topic.PartitionID) FinishedJobs {
 	p, _ := q.view.Partition(id)
-	if q.view.clusterVersion < finishedJobsSince || p.Low == p.Next {
+	if !q.view.Has(feature.FinishedJobs) || p.Low == p.Next {
 		return nil
 	}
 

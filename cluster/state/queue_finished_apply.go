@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -10,7 +11,7 @@ import (
 // findFinished returns the finished jobs in some partitions. It leaves out those that have none, or are in no queue.
 func (qm *queueMachine) findFinished(ids []topic.PartitionID) (list []*partitionJobs) {
 	m := qm.m
-	if m.next.clusterVersion < finishedJobsSince || len(ids) == 0 {
+	if !m.next.Has(feature.FinishedJobs) || len(ids) == 0 {
 		return nil
 	}
 	m.groups.flushCursors() // The view must have the settlements of this entry.
@@ -53,7 +54,7 @@ func (f FinishedJobs) above(low topic.Offset) FinishedJobs {
 // skipping jobs that other groups finished while it was detached would lose them unnoticed.
 func (qm *queueMachine) finishedAtStart(old *Group, plan *attachPlan) []*partitionJobs {
 	m := qm.m
-	if m.next.clusterVersion < finishedJobsSince {
+	if !m.next.Has(feature.FinishedJobs) {
 		return nil
 	}
 

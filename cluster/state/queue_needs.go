@@ -6,6 +6,7 @@ import (
 	"sort"
 	"sync/atomic"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -100,7 +101,7 @@ func newCertainGroups(q *Queue) *certainGroups {
 	}
 	for _, g := range q.groups {
 		// A queue that refuses publishes keeps all that a group with filters has not checked.
-		if len(g.Spec.Filters) > 0 && g.Spec.Matches(q.Name) && !q.view.QueuesRefuse() {
+		if len(g.Spec.Filters) > 0 && g.Spec.Matches(q.Name) && !q.view.Has(feature.RefusingQueues) {
 			c.filtered[g.ID] = g
 		} else {
 			c.others.groups = append(c.others.groups, g)

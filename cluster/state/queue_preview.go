@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -31,7 +32,7 @@ func (q *Queue) NeededOnlyBy(group topic.Name) (count uint64) {
 // CommitsAcknowledge reports whether the commits of a Kafka group let a queue delete jobs.
 func (v *View) CommitsAcknowledge(queue, group topic.Name) bool {
 	attachment := v.Attachment(queue, group)
-	return !v.HasAttachments() || attachment != nil && len(attachment.consumers) > 0
+	return !v.Has(feature.Attachments) || attachment != nil && len(attachment.consumers) > 0
 }
 
 // Originals counts the jobs that the queue keeps because a group can replay their dead letters.
@@ -92,7 +93,7 @@ func (v *View) LowsAfterPurge(g *Group, c *PurgeDead) map[topic.PartitionID]topi
 	}
 
 	var readers letterReaders
-	if v.clusterVersion >= keptLettersSince {
+	if v.Has(feature.KeptLetters) {
 		readers = v.readersOf(t)
 	}
 

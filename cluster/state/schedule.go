@@ -57,7 +57,7 @@ type Schedule struct {
 	Key, Digest, UntracedDigest [16]byte // as in PlainPublish
 
 	// Credential describes the publisher's certificate for the leader that delivers the record; see package authz. It must
-	// be empty unless View.KeepsCredentials.
+	// be empty without feature.Credentials.
 	Credential []byte
 }
 

@@ -16,11 +16,6 @@ const certifiedFields = 3
 // CredentialBytesMax is the limit of Schedule.Credential.
 const CredentialBytesMax = 64 << 10
 
-// KeepsCredentials reports whether the cluster version allows a Schedule with a Credential.
-func (v *View) KeepsCredentials() bool {
-	return v.clusterVersion >= handlers[kindCertifiedSchedule].since
-}
-
 // appendScheduleHead begins a Schedule, in the oldest kind that has all of its fields.
 func appendScheduleHead(dst []byte, c *Schedule) []byte {
 	if len(c.Credential) == 0 {

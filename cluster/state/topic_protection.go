@@ -7,8 +7,8 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -160,7 +160,7 @@ func (p protector) protectedTopic(id topic.PartitionID) *Topic {
 // checkDeadLetters is View.checkDeadLetters, but also sees the jobs that have died in the current entry.
 func (p protector) checkDeadLetters(name topic.Name, action string, takes func(*Group, deadLetterRef) bool) error {
 	// Cluster version 1 has no protection, and an early flush would change when its limits are reached.
-	if !p.m.next.HasAttachments() {
+	if !p.m.next.Has(feature.Protection) {
 		return nil
 	}
 
@@ -182,7 +182,7 @@ func (p protector) checkSettings(t *Topic, next *Spec) error {
 	}
 
 	action := setting.Shortening(&t.Spec, next)
-	if p.m.next.clusterVersion >= limitedQueuesSince {
+	if p.m.next.Has(feature.LimitedQueues) {
 		action = setting.AnyShortening(&t.Spec, next)
 	}
 	if action == "" {
@@ -191,11 +191,6 @@ func (p protector) checkSettings(t *Topic, next *Spec) error {
 
 	return cmp.Or(setting.CheckUnprotected(t.Name, &t.Spec, action), p.m.next.CheckShortening(t.Name, action))
 }
-
-// limitedQueuesSince is the cluster version from which the state machine keeps a protected queue with a limit on its
-// size from becoming a plain topic. Before, only the broker that gets the request does, and another change can overtake
-// its check.
-const limitedQueuesSince format.ClusterVersion = 3
 
 func (p protector) checkGroupSettings(g *Group, next *GroupSpec) error {
 	if next.DeadLetter == g.Spec.DeadLetter {

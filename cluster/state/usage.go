@@ -3,6 +3,7 @@ package state
 import (
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -183,7 +184,7 @@ func (m *Machine) checkGroupBytes(by string, bytes int) (Result, bool) {
 // An admin often creates the groups of all teams. So a group may hold only as much as stays free in that share: a full
 // group has half of it, and smaller ones can always grow. A very small group is never refused.
 func (m *Machine) checkGroupShare(limits *Limits, name topic.Name, creator string, held, growth int) (Result, bool) {
-	if m.next.clusterVersion < groupSharesSince || growth <= 0 {
+	if !m.next.Has(feature.GroupShares) || growth <= 0 {
 		return m.checkGroupBytes(creator, growth)
 	}
 

@@ -9,15 +9,11 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
-
-// operatorsSince is the first cluster version whose leaders all know LEASE_FIND and LEASE_OPERATE. An older leader
-// would end the link, which all members of this node share.
-const operatorsSince format.ClusterVersion = 4
 
 var (
 	errNeedsUpgrade = apierror.Rejected(protocol.CodeConflict,
@@ -29,7 +25,7 @@ var (
 // FindLeases returns who holds a record in each of the groups, by group. A node that does not lead asks the leader.
 func (c *Coordinators) FindLeases(ctx context.Context, m *protocol.LeaseFind) (map[state.GroupID]protocol.FoundLease,
 	*apierror.Error) {
-	if c.options.Replica.View().ClusterVersion() < operatorsSince {
+	if !c.options.Replica.View().Has(feature.Operators) {
 		return nil, errNeedsUpgrade
 	}
 
@@ -102,7 +98,7 @@ func (c *coordinator) findLease(r lease.Record) (_ protocol.FoundLease, ok bool)
 // and for a retry those without a delay.
 func (c *Coordinators) Operate(ctx context.Context, operator *identity.Peer,
 	m protocol.LeaseOperate) (*protocol.Settled, *apierror.Error) {
-	if c.options.Replica.View().ClusterVersion() < operatorsSince {
+	if !c.options.Replica.View().Has(feature.Operators) {
 		return nil, errNeedsUpgrade
 	}
 

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/oidc"
@@ -160,7 +161,7 @@ const recordTries = 3
 // record writes a certificate into the log. authVersion is the version under which the request was allowed.
 func (i *Issuer) record(ctx context.Context, authVersion cluster.AuthVersion, signed *issued) *apierror.Error {
 	command := state.Encode(&signed.command)
-	if last := ca.LastDay(signed.chain[0]); !last.IsZero() && i.options.Replica.View().KnowsLastDays() {
+	if last := ca.LastDay(signed.chain[0]); !last.IsZero() && i.options.Replica.View().Has(feature.LastDays) {
 		command = state.Encode(&state.IssueLimitedCertificate{IssueCertificate: signed.command, LastDayMs: last.UnixMilli()})
 	}
 

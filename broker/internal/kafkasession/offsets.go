@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -205,7 +206,7 @@ func (g *Group) MayBeConsumer(queue topic.Name, hasListedGroups bool) bool {
 	}
 
 	view := g.caller.Node.Replica.View()
-	if _, exists := view.KafkaGroup(g.name); !exists || !hasListedGroups || !view.HasAttachments() {
+	if _, exists := view.KafkaGroup(g.name); !exists || !hasListedGroups || !view.Has(feature.Attachments) {
 		return true
 	}
 

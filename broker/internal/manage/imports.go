@@ -7,6 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -86,7 +87,7 @@ func PlanImport(c *session.Caller, m *protocol.ImportPlan) (protocol.Message, *a
 
 	// The caller has sent the names in Placed and Losses, but need not know the others.
 	answer := &protocol.ImportPlanned{Queue: plan.Queue, Digest: plan.Terms.Digest[:]}
-	answer.QueuesRefuse = c.Node.Replica.View().QueuesRefuse()
+	answer.QueuesRefuse = c.Node.Replica.View().Has(feature.RefusingQueues)
 	for _, name := range plan.Placed {
 		answer.Placed = append(answer.Placed, string(name))
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -62,7 +63,7 @@ func (p *preview) retention(next *state.Spec, untilMs int64) (lines []string, at
 	old := &p.topic.Spec
 	lowersAge := setting.IsTighter(next.MaxAge, old.MaxAge)
 
-	if next.Queue && p.view.QueuesRefuse() && !p.hasOnlooker() {
+	if next.Queue && p.view.Has(feature.RefusingQueues) && !p.hasOnlooker() {
 		withoutLimits := *next // They delete nothing.
 		withoutLimits.MaxBytes = 0
 		withoutLimits.MaxRecords = 0

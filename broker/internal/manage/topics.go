@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -277,7 +278,7 @@ func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
 	recent := c.Node.Activity.Report()
 	info.Bytes, info.TieredBytes = c.Node.Storage.TopicBytes(t)
 	info.FullPercent = c.Node.Backlog.FullPercent(t)
-	info.RefusesWhenFull = t.Spec.Queue && view.QueuesRefuse()
+	info.RefusesWhenFull = t.Spec.Queue && view.Has(feature.RefusingQueues)
 	info.BytesPerSecond = recent.Bytes[t.Name]
 	info.RecordsPerSecond = recent.Rates[t.Name]
 

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster/backlog"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -115,7 +116,7 @@ func (p *publication) admit(t *state.Topic, b *state.PublishBatch, bytes int) *a
 	case fail != nil && p.dependenceOn(view, t) != drains:
 		// Workers make room in the quota, too.
 		fail = apierror.Rejected(protocol.CodeOverloaded, fail.Text()).WithLimit(fail.Limit()).WithDecision(fail.Decision())
-	case fail == nil && backlog.HasLimit(t) && view.QueuesRefuse():
+	case fail == nil && backlog.HasLimit(t) && view.Has(feature.RefusingQueues):
 		bytes += storedHeaderBytes + len(p.caller.Peer.Principal)
 		fail = p.takeRoom(view, t, b.Partition, backlog.Size{Records: uint64(b.Info.Count), Bytes: uint64(bytes)})
 	}

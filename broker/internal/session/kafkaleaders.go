@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -20,7 +21,7 @@ func (n *Node) RecordKafkaLeaders(ctx context.Context) {
 	for range tick.NowAndEvery(ctx, kafkaLeadersEvery) {
 		view := n.Replica.View()
 		offline := view.KafkaNodes()
-		if len(offline) < 2 || !view.KeepsKafkaLeaders() {
+		if len(offline) < 2 || !view.Has(feature.KafkaLeaders) {
 			continue
 		}
 

@@ -6,6 +6,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/idempotency"
@@ -53,7 +54,7 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 
 // scheduleCredential returns the caller's value of state.Schedule.Credential.
 func (c *Caller) scheduleCredential() []byte {
-	if !c.Node.Replica.View().KeepsCredentials() {
+	if !c.Node.Replica.View().Has(feature.Credentials) {
 		return nil
 	}
 

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -155,7 +156,7 @@ func (r *Retention) lowOffset(view *state.View, spec *state.Spec, p *state.Parti
 	}
 
 	// The limits of a queue that refuses publishes delete only what nobody but subscribers holds back.
-	keepsJobs := spec.Queue && view.QueuesRefuse()
+	keepsJobs := spec.Queue && view.Has(feature.RefusingQueues)
 	if keepsJobs && (needs == nil || needs.Certain == nil) {
 		return byAge, nil
 	}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/client/admin"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
@@ -36,7 +36,7 @@ unreachable. It can be repeated.`,
 
 			question := fmt.Sprintf("Switch to cluster version %d? This cannot be undone.", version)
 			return a.WithClient(c.Context(), func(ctx context.Context, c *client.Client) error {
-				if version >= uint64(state.RefusingQueuesSince) {
+				if version >= uint64(feature.RefusingQueues) {
 					warnOfFullQueues(ctx, a, c)
 				}
 				if err := a.Confirm(question); err != nil {
@@ -68,7 +68,7 @@ func warnOfFullQueues(ctx context.Context, a *cli.App, c *client.Client) {
 		if t.IsNearlyFull() {
 			a.Warnf("warning: queue %s is %d%% full. From cluster version %d, a full queue refuses publishes. Start "+
 				"workers, remove unused groups, or raise the limit; see 'waxwing topic show %s'.", t.Name, t.FullPercent,
-				state.RefusingQueuesSince, t.Name)
+				feature.RefusingQueues, t.Name)
 		}
 	}
 }
