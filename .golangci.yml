@@ -72,7 +72,7 @@ linters:
             - pkg: github.com/waxwing-mq/waxwing/broker/internal/authz
             - pkg: github.com/waxwing-mq/waxwing/broker/internal/group
           allow: # for their types and errors
-            - github.com/waxwing-mq/waxwing/cluster/state$
+            - github.com/waxwing-mq/waxwing/cluster/state
             - github.com/waxwing-mq/waxwing/cluster/tier$
 
         # Each remaining rule denies a dependency everywhere except in its owners, which are listed with "!".

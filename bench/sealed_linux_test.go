@@ -16,6 +16,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
@@ -131,9 +134,9 @@ func fill(b *testing.B, dir string) {
 	f := filler{b: b, n: n, slots: make(chan struct{}, fillInFlight), records: fillBlob()}
 	for i := range fillTopics {
 		cmd := state.Encode(&state.CreateTopic{Name: topic.Name(fillTopic(i)),
-			Spec: state.Spec{Partitions: 1}, By: "bench"})
+			Spec: protocol.TopicSpec{Partitions: 1}, By: "bench"})
 		r, _, err := n.Replica.ProposeAndWait(b.Context(), cmd)
-		if err != nil || r.Status != state.StatusOK {
+		if err != nil || r.Status != apply.StatusOK {
 			b.Fatalf("create topic: %+v, %v", r, err)
 		}
 		f.partitions = append(f.partitions, r.Topic.Partitions[0])
@@ -179,14 +182,14 @@ func (f *filler) publish(mib int) {
 	var mu sync.Mutex
 	for range mib << 20 / len(f.records) {
 		f.slots <- struct{}{}
-		cmd := state.AppendPublish(nil, &state.Publish{Producer: [16]byte{1},
+		cmd := state.AppendPublish(nil, &producerstate.Publish{Producer: [16]byte{1},
 			Principal: "spiffe://test.example/client/bench",
-			Batches: []state.PublishBatch{{Partition: f.partitions[f.sent%fillTopics],
+			Batches: []producerstate.PublishBatch{{Partition: f.partitions[f.sent%fillTopics],
 				Sequence: uint64(f.sent/fillTopics) * fillRecords, Info: info, Records: f.records}}})
 
 		f.sent++
-		f.n.Replica.Propose(cmd, func(r state.Result, _ uint64, err error) {
-			if err == nil && r.Status != state.StatusOK {
+		f.n.Replica.Propose(cmd, func(r apply.Result, _ uint64, err error) {
+			if err == nil && r.Status != apply.StatusOK {
 				err = fmt.Errorf("publish: %+v", r)
 			}
 			mu.Lock()

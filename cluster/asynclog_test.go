@@ -11,7 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -89,7 +89,7 @@ func leaderWritesBeside(t *testing.T, in func(*testing.T, func(*testing.T, *test
 		defer release() // or a failure would keep the leader from stopping
 		answered := make(chan error, 1)
 		leader.Replica.Propose(publish(p, 1, 5, smallBody(5)),
-			func(_ state.Result, _ uint64, err error) { answered <- err })
+			func(_ apply.Result, _ uint64, err error) { answered <- err })
 		time.Sleep(2 * time.Second) // many heartbeats and commit timeouts
 		synctest.Wait()
 		for _, m := range f.followers(leader) {

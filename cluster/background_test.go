@@ -10,7 +10,10 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
 	"github.com/waxwing-mq/waxwing/internal/background"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
@@ -29,7 +32,7 @@ func hasRewritten(n *clustertest.Node) bool {
 func TestExpiringSegmentsAreNotRewritten(t *testing.T) {
 	suite.Need(t, suite.Full)
 	const body, kept = 8 << 10, 100 // a record each second, and 30 in a segment
-	for name, spec := range map[string]state.Spec{"records": {MaxRecords: kept}, "bytes": {MaxBytes: kept * body},
+	for name, spec := range map[string]protocol.TopicSpec{"records": {MaxRecords: kept}, "bytes": {MaxBytes: kept * body},
 		"age": {MaxAge: kept * time.Second}} {
 		synctest.Test(t, func(t *testing.T) {
 			n := clustertest.Start(t, t.TempDir())
@@ -92,16 +95,16 @@ func TestBacklogLimitsPublishers(t *testing.T) {
 	suite.Need(t, suite.Nightly, "writes 200 MiB")
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.StartWith(t, t.TempDir(), 4<<20)
-		p := createLimited(t, n.Replica, "table", state.Spec{Compact: true})
-		other := createLimited(t, n.Replica, "other", state.Spec{Compact: true})
+		p := createLimited(t, n.Replica, "table", protocol.TopicSpec{Compact: true})
+		other := createLimited(t, n.Replica, "other", protocol.TopicSpec{Compact: true})
 		blob := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: make([]byte, 512<<10)})
 		small := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: make([]byte, 10<<10)})
 
 		for i := range uint64(200) {
-			cmd := state.AppendPublish(nil, &state.Publish{Principal: "test", Batches: []state.PublishBatch{
+			cmd := state.AppendPublish(nil, &producerstate.Publish{Principal: "test", Batches: []producerstate.PublishBatch{
 				{Partition: p, Sequence: i, Info: batch.Info{Count: 1, Keys: 1}, Records: blob},
 				{Partition: other, Sequence: i, Info: batch.Info{Count: 1, Keys: 1}, Records: small}}})
-			if r, _, err := n.Replica.ProposeAndWait(t.Context(), cmd); err != nil || r.Status != state.StatusOK {
+			if r, _, err := n.Replica.ProposeAndWait(t.Context(), cmd); err != nil || r.Status != apply.StatusOK {
 				t.Fatalf("publish: %+v, %v", r, err)
 			}
 			synctest.Wait()

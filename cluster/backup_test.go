@@ -23,7 +23,11 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -52,7 +56,7 @@ func (l *loaded) acknowledged() []uint64 {
 func (l *loaded) fill(ctx context.Context, t *testing.T, g *cluster.Replica, acked chan<- struct{}) {
 	for i := 0; ctx.Err() == nil; i++ {
 		r, index, err := g.ProposeAndWait(t.Context(), publish(l.id, l.producer, uint64(i), crashBody(i)))
-		if err != nil || r.Status != state.StatusOK || r.Offset != topic.Offset(i) {
+		if err != nil || r.Status != apply.StatusOK || r.Offset != topic.Offset(i) {
 			t.Errorf("%s: publish %d: %+v, %v", l.name, i, r, err)
 			return
 		}
@@ -101,16 +105,16 @@ func TestSnapshotsUnderLoadRestore(t *testing.T) {
 	n := clustertest.StartWith(t, t.TempDir(), smallSegment)
 	parts := []*loaded{
 		{name: "orders", producer: 1, id: createTopic(t, n.Replica, "orders")},
-		{name: "few", producer: 2, id: createLimited(t, n.Replica, "few", state.Spec{MaxRecords: 20})},
-		{name: "small", producer: 3, id: createLimited(t, n.Replica, "small", state.Spec{MaxBytes: 1 << 20})},
+		{name: "few", producer: 2, id: createLimited(t, n.Replica, "few", protocol.TopicSpec{MaxRecords: 20})},
+		{name: "small", producer: 3, id: createLimited(t, n.Replica, "small", protocol.TopicSpec{MaxBytes: 1 << 20})},
 	}
 	gone := createTopic(t, n.Replica, "gone")
 	fillTopic(t, n, gone, 0, 10)
 	do(t, n.Replica, state.Encode(&state.DeleteTopic{Name: "gone", By: "test"}))
-	do(t, n.Replica, state.Encode(&state.SetPolicy{Reset: true, Document: []byte("bindings: []\n"),
+	do(t, n.Replica, state.Encode(&policystate.SetPolicy{Reset: true, Document: []byte("bindings: []\n"),
 		By: "test"}))
 	do(t, n.Replica, state.Encode(
-		&state.Revoke{Entry: state.Revocation{Kind: state.RevokeIdentity, Value: "spiffe://td/client/lost",
+		&certstate.Revoke{Entry: certstate.Revocation{Kind: protocol.RevokeIdentity, Value: "spiffe://td/client/lost",
 			By: "test"}}))
 
 	ctx, stop := context.WithCancel(t.Context())
@@ -235,13 +239,13 @@ func checkRestored(t *testing.T, from *clustertest.Node, file string, head *snap
 
 		last := uint64(p.Next - 1)
 		if r, _, err := n.Replica.ProposeAndWait(t.Context(),
-			publish(l.id, l.producer, last, crashBody(int(last)))); err != nil || r.Status != state.StatusDuplicate ||
+			publish(l.id, l.producer, last, crashBody(int(last)))); err != nil || r.Status != apply.StatusDuplicate ||
 			r.Offset != topic.Offset(last) {
 			t.Errorf("%s: a repeat of record %d: %+v, %v", l.name, last, r, err)
 		}
 
 		if r, _, err := n.Replica.ProposeAndWait(t.Context(),
-			publish(l.id, l.producer, last+1, crashBody(int(last+1)))); err != nil || r.Status != state.StatusOK ||
+			publish(l.id, l.producer, last+1, crashBody(int(last+1)))); err != nil || r.Status != apply.StatusOK ||
 			r.Offset != p.Next {
 			t.Errorf("%s: publish behind the snapshot: %+v, %v, want offset %d", l.name, r, err, p.Next)
 		}

@@ -8,7 +8,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
-	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
@@ -62,7 +61,7 @@ func TestClockOfOneNode(t *testing.T) {
 				f.lead("n1")
 				leader := f.nodes["n1"]
 				p := createLimited(t, leader.Replica, "day",
-					state.Spec{MaxAge: 24 * time.Hour})
+					protocol.TopicSpec{MaxAge: 24 * time.Hour})
 				leader.fill(t, p, 0, 5)
 				time.Sleep(time.Minute)
 				for _, id := range f.ids {
@@ -92,7 +91,7 @@ func TestClocksAfterAStop(t *testing.T) {
 		f := newTestCluster(t, "n1", "n2", "n3")
 		f.startAll()
 		leader := f.ready(f.ids...)
-		p := createLimited(t, leader.Replica, "brief", state.Spec{MaxAge: 10 * time.Minute})
+		p := createLimited(t, leader.Replica, "brief", protocol.TopicSpec{MaxAge: 10 * time.Minute})
 		leader.fill(t, p, 0, 5)
 		f.settle()
 		f.stopAll()
@@ -161,7 +160,7 @@ func TestClockOfALoneNode(t *testing.T) {
 		}
 
 		n := start()
-		p := createLimited(t, n.Replica, "day", state.Spec{MaxAge: 24 * time.Hour})
+		p := createLimited(t, n.Replica, "day", protocol.TopicSpec{MaxAge: 24 * time.Hour})
 		fillTopic(t, n, p, 0, 5)
 		wall.by.Store(int64(5 * year))
 		time.Sleep(10 * time.Minute)

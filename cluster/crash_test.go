@@ -16,7 +16,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
@@ -91,7 +93,7 @@ func (c *child) stop() error { return c.node.Stop() }
 func (c *child) createTopics() error {
 	for name, most := range map[topic.Name]uint64{"orders": 0, "brief": 4, "tiny": 0} {
 		create := state.Encode(
-			&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1, MaxRecords: most}, By: "test"})
+			&state.CreateTopic{Name: name, Spec: protocol.TopicSpec{Partitions: 1, MaxRecords: most}, By: "test"})
 		if _, _, err := c.node.Replica.ProposeAndWait(context.Background(), create); err != nil {
 			return err
 		}
@@ -118,7 +120,7 @@ func (c *child) publish(name topic.Name, count int) error {
 		if err != nil {
 			return err
 		}
-		if answer.Status != state.StatusOK || answer.Offset != topic.Offset(n) {
+		if answer.Status != apply.StatusOK || answer.Offset != topic.Offset(n) {
 			return fmt.Errorf("%s, record %d: %+v", name, n, answer)
 		}
 
@@ -327,7 +329,7 @@ func checkAcknowledged(t *testing.T, dir string, acked map[topic.Name]int) {
 
 	p := createTopic(t, n.Replica, "after")
 	r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 2, 0, []byte("after")))
-	if err != nil || r.Status != state.StatusOK || r.Offset != 0 {
+	if err != nil || r.Status != apply.StatusOK || r.Offset != 0 {
 		t.Errorf("publish after the restart: %+v, %v", r, err)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -75,7 +75,7 @@ func newDirImage(t *testing.T) *dirImage {
 
 			at := len(s.bodies[p])
 			answer, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(at), body))
-			if err != nil || answer.Status != state.StatusOK || answer.Offset != topic.Offset(at) {
+			if err != nil || answer.Status != apply.StatusOK || answer.Offset != topic.Offset(at) {
 				t.Fatalf("publish: %+v, %v", answer, err)
 			}
 			s.bodies[p] = append(s.bodies[p], body)
@@ -243,7 +243,7 @@ func (i *dirImage) check(t *testing.T, n *clustertest.Node, what string) outcome
 
 		last := uint64(len(bodies) - 1)
 		r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, last, bodies[last]))
-		if err != nil || r.Status != state.StatusDuplicate || r.Offset != topic.Offset(last) {
+		if err != nil || r.Status != apply.StatusDuplicate || r.Offset != topic.Offset(last) {
 			t.Errorf("%s: the newest batch, sent again: %+v, %v", what, r, err)
 		}
 	}

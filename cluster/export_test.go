@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -109,7 +110,7 @@ const LogWindow = plan.LogWindow
 // NewFSM is a state machine on a log, for what raft does with one offline.
 func NewFSM(dir *datadir.Dir, log *storage.Log) raft.FSM {
 	return &fsm{dir: dir,
-		machine: state.New(state.Limits{}), log: log, active: retention.NewActiveSegment(1 << 40),
+		machine: state.New(apply.Limits{}), log: log, active: retention.NewActiveSegment(1 << 40),
 		fail:  func(error) {},
 		clock: new(logtime.Clock), leads: func() bool { return false }}
 }
@@ -132,7 +133,7 @@ func (r *Replica) Turn(leader string) int { return r.network.early.Rank(leader, 
 func (r *Replica) Links() *peer.Links { return r.network.links }
 
 // OverALink is an answer at the other end of a link from node n1.
-func OverALink(r *state.Result, index uint64, err error) (uint64, error, error) {
+func OverALink(r *apply.Result, index uint64, err error) (uint64, error, error) {
 	a := propose.EncodeAnswer(r, index, err)
 	_, err, bad := propose.DecodeAnswer("n1", &a)
 	return a.Index, err, bad

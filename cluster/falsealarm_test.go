@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/segmentstate"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -103,7 +104,7 @@ func TestFetchedMergeIsNoRepair(t *testing.T) {
 		resume := late.Log.PauseCompaction()
 		for range plan.MergesKept + 1 {
 			layout := leader.Replica.View().Layout()
-			m := &state.Merge{Inputs: layout.Segments[:1], Checkpoint: true,
+			m := &segmentstate.Merge{Inputs: layout.Segments[:1], Checkpoint: true,
 				Output: plan.ID{First: 1, Last: 1, Generation: layout.Generation + 1}}
 			if _, _, err := leader.Replica.ProposeAndWait(t.Context(), state.Encode(m)); err != nil {
 				t.Fatal(err)

@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -174,7 +175,7 @@ func appendEach(to func([]byte, propose.Done)) func([][]byte) func() []propose.R
 		var answers sync.WaitGroup
 		for i, cmd := range cmds {
 			answers.Add(1)
-			to(cmd, func(r state.Result, index uint64, err error) {
+			to(cmd, func(r apply.Result, index uint64, err error) {
 				list[i] = propose.Reply{Result: r, Index: index, Err: err}
 				answers.Done()
 			})
@@ -202,7 +203,7 @@ func (n *forwardNet) pair() (leader, follower *forwarder) {
 // reply is an answer.
 type reply struct {
 	n      int // which command
-	result state.Result
+	result apply.Result
 	index  uint64
 	err    error
 }
@@ -214,7 +215,7 @@ type replies struct {
 }
 
 func (r *replies) done(n int) propose.Done {
-	return func(result state.Result, index uint64, err error) {
+	return func(result apply.Result, index uint64, err error) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.list = append(r.list, reply{n, result, index, err})
@@ -235,7 +236,7 @@ func (f *forwarder) submit(r *replies, part topic.PartitionID, number int) {
 // ask submits a command and waits for its answer.
 func (f *forwarder) ask(auth propose.AuthVersion, cmd []byte) reply {
 	answered := make(chan reply, 1)
-	f.Submit(auth, cmd, func(r state.Result, index uint64, err error) { answered <- reply{0, r, index, err} })
+	f.Submit(auth, cmd, func(r apply.Result, index uint64, err error) { answered <- reply{0, r, index, err} })
 	return <-answered
 }
 
@@ -247,7 +248,7 @@ func (r *replies) wantInOrder(t *testing.T, count int) {
 		t.Fatalf("%d answers, want %d", len(list), count)
 	}
 	for i, a := range list {
-		if a.n != i || a.err != nil || a.result.Status != state.StatusOK || a.result.Offset != topic.Offset(i) ||
+		if a.n != i || a.err != nil || a.result.Status != apply.StatusOK || a.result.Offset != topic.Offset(i) ||
 			a.index == 0 {
 			t.Fatalf("answer %d: %+v: %v", i, a, a.err)
 		}
@@ -283,7 +284,7 @@ func TestForward(t *testing.T) {
 	inForwardNet(t, three, func(t *testing.T, p *forwardNet) {
 		leader, follower := p.pair()
 		cmd := state.Encode(
-			&state.CreateTopic{Name: "orders", Spec: state.Spec{Partitions: 4096, MaxAge: time.Hour}, By: "test"})
+			&state.CreateTopic{Name: "orders", Spec: protocol.TopicSpec{Partitions: 4096, MaxAge: time.Hour}, By: "test"})
 		created := follower.ask(propose.AuthVersion{}, cmd)
 		want, _ := p.nodes[leader.id].Replica.View().Topic("orders")
 		if d := cmp.Diff(want, created.result.Topic); created.err != nil || !created.result.Created || d != "" {
@@ -309,12 +310,12 @@ func TestForward(t *testing.T) {
 
 		r.wantInOrder(t, 5000)
 		again := follower.ask(propose.AuthVersion{}, publish(want.Partitions[0], 1, 4999, smallBody(4999)))
-		if again.err != nil || again.result.Status != state.StatusDuplicate || again.result.Offset != 4999 {
+		if again.err != nil || again.result.Status != apply.StatusDuplicate || again.result.Offset != 4999 {
 			t.Errorf("a repeat: %+v", again)
 		}
 
 		no := follower.ask(propose.AuthVersion{}, publish(want.Partitions[0], 1, 9999, smallBody(1)))
-		if no.err != nil || no.result.Status != state.StatusSequence {
+		if no.err != nil || no.result.Status != apply.StatusSequence {
 			t.Errorf("a gap in the sequence: %+v", no)
 		}
 		p.same(p.nodes[leader.id], p.nodes[follower.id])
@@ -333,7 +334,7 @@ func (f *forwarder) withhold() (proposed func() int, release func()) {
 			count++
 			mu.Unlock()
 
-			pass(cmd, func(r state.Result, index uint64, err error) {
+			pass(cmd, func(r apply.Result, index uint64, err error) {
 				mu.Lock()
 				defer mu.Unlock()
 				if open {
@@ -398,7 +399,7 @@ func TestForwardCut(t *testing.T) {
 
 		for i := range 4 {
 			if a := follower.ask(propose.AuthVersion{}, publish(part, 1, uint64(i), smallBody(i))); a.err != nil ||
-				a.result.Status != state.StatusDuplicate || a.result.Offset != topic.Offset(i) {
+				a.result.Status != apply.StatusDuplicate || a.result.Offset != topic.Offset(i) {
 				t.Errorf("repeat of %d: %+v", i, a)
 			}
 		}
@@ -686,7 +687,7 @@ func fake(t *testing.T, bytes []byte) (_ *forwarder, end func()) {
 // leader refused goes to the next leader only if no later command was answered, so answers keep their order.
 func TestForwardAnswers(t *testing.T) {
 	suite.Need(t, suite.Check)
-	ok := protocol.ForwardResult{Index: 7, Result: state.AppendResult(nil, &state.Result{})}
+	ok := protocol.ForwardResult{Index: 7, Result: state.AppendResult(nil, &apply.Result{})}
 	no := protocol.ForwardResult{Outcome: protocol.OutcomeRejected, Code: protocol.CodeNotLeader}
 	stops := protocol.ForwardResult{Outcome: protocol.OutcomeRejected, Code: protocol.CodeShutdown}
 	frame := func(answers ...protocol.ForwardResult) []byte {

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -89,8 +89,8 @@ func benchPublish(b *testing.B, part topic.PartitionID, inFlight int, submit fun
 		sequence[who] += perBatch
 		i++
 
-		submit(cmd, func(r state.Result, _ uint64, err error) {
-			if err != nil || r.Status != state.StatusOK {
+		submit(cmd, func(r apply.Result, _ uint64, err error) {
+			if err != nil || r.Status != apply.StatusOK {
 				select {
 				case failed <- errors.Join(err, errors.New(r.Text)):
 				default:

@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -48,7 +48,7 @@ func (p *testProducer) write(count int, random *rand.Rand) {
 			if x.n != i {
 				p.t.Errorf("producer %d: answer %d is to command %d of a burst", p.producer, i, x.n)
 			}
-			if x.err == nil && !x.result.Status.Done() && x.result.Status != state.StatusSequence {
+			if x.err == nil && !x.result.Status.Done() && x.result.Status != apply.StatusSequence {
 				p.t.Errorf("producer %d: %+v", p.producer, x.result)
 			}
 

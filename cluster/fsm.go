@@ -21,6 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/retention"
 	"github.com/waxwing-mq/waxwing/cluster/internal/segmentsync"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -29,12 +30,12 @@ import (
 // applied is the answer to one entry.
 type applied struct {
 	index   uint64
-	results []state.Result
+	results []apply.Result
 }
 
 // fsm runs the state machine on raft's goroutine and passes batches to storage.
 type fsm struct {
-	limits    state.Limits
+	limits    apply.Limits
 	machine   *state.Machine
 	dir       *datadir.Dir
 	skipped   datadir.SkippedEntries
@@ -57,7 +58,7 @@ type fsm struct {
 	fail  func(error) // ends the process
 
 	// Owned by raft's FSM goroutine.
-	effects  state.Effects
+	effects  apply.Effects
 	batches  []storage.Batch
 	members  raftnode.Members // as of the last entry applied
 	replayed atomic.Uint64    // bytes of entries applied
@@ -89,12 +90,12 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	defer f.applying.Unlock()
 
 	answers := make([]any, len(logs))
-	var change state.Change
+	var change apply.Change
 	for i, entry := range logs {
 		// The next rotation stores raft's configuration with the segment, which serves as raft's snapshot.
 		if entry.Type == raft.LogConfiguration {
 			f.members = raftnode.Members{Index: entry.Index, Encoded: bytes.Clone(entry.Data)}
-			change |= state.ChangedMembers
+			change |= apply.ChangedMembers
 		}
 		if entry.Type != raft.LogCommand {
 			continue
@@ -109,7 +110,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 		}
 
 		// The results are copied, because the next entry reuses f.effects.
-		answers[i] = applied{entry.Index, append([]state.Result(nil), f.effects.Results...)}
+		answers[i] = applied{entry.Index, append([]apply.Result(nil), f.effects.Results...)}
 	}
 
 	// Waiters and watchers are woken once for the whole batch.
@@ -121,7 +122,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 }
 
 // applyOne applies one entry and stores its batches.
-func (f *fsm) applyOne(l *raft.Log, change *state.Change) error {
+func (f *fsm) applyOne(l *raft.Log, change *apply.Change) error {
 	f.effects.Reset()
 	err := failpoint.Step("fsm.apply", func() error {
 		return ApplyEntry(f.machine, &f.skipped, l, &f.effects, f.logger)
@@ -182,7 +183,7 @@ func (f *fsm) rotate(l *raft.Log) error {
 }
 
 // advance stores the applied index, and wakes waiters and watchers.
-func (f *fsm) advance(index uint64, change state.Change) {
+func (f *fsm) advance(index uint64, change apply.Change) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 
@@ -368,7 +369,7 @@ func (f *fsm) install(listing *storage.Listing) error {
 	f.clock.Set(f.machine.View().TimeMs())
 	f.members = members
 	f.active.Reset()
-	f.advance(listing.Point.Index, ^state.Change(0)) // anything may have changed
+	f.advance(listing.Point.Index, ^apply.Change(0)) // anything may have changed
 	f.metrics.installs.Inc()
 	return nil
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -90,7 +90,7 @@ func TestStuckLeaderYields(t *testing.T) {
 		defer failpoint.Disarm()
 
 		for i := range 100 {
-			leader.Replica.Propose(publish(p, 1, uint64(20+i), smallBody(20+i)), func(state.Result, uint64, error) {})
+			leader.Replica.Propose(publish(p, 1, uint64(20+i), smallBody(20+i)), func(apply.Result, uint64, error) {})
 			time.Sleep(50 * time.Millisecond)
 		}
 

@@ -16,6 +16,9 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -173,8 +176,8 @@ func TestStandbyForwardsOnlyData(t *testing.T) {
 		}
 
 		for principal, allowed := range map[string]bool{"broker/n4": true, "broker/n1": false, "client/broker/n4": false} {
-			c := state.Certificate{Principal: "spiffe://test.example/" + principal}
-			renewal := state.Encode(&state.IssueCertificate{Certificate: c, Previous: c})
+			c := certstate.Certificate{Principal: "spiffe://test.example/" + principal}
+			renewal := state.Encode(&certstate.IssueCertificate{Certificate: c, Previous: c})
 			if _, _, err := standby.Replica.SubmitAndWait(t.Context(), cluster.AuthVersion{}, renewal); (err == nil) != allowed {
 				t.Errorf("the renewal of %s: %v", principal, err)
 			}
@@ -184,7 +187,7 @@ func TestStandbyForwardsOnlyData(t *testing.T) {
 			t.Error("with a ticket key, the standby can resume a session as an admin")
 		}
 
-		policy := state.Encode(&state.SetPolicy{Document: []byte("bindings: []"), By: "admin"})
+		policy := state.Encode(&policystate.SetPolicy{Document: []byte("bindings: []"), By: "admin"})
 		_, _, err := standby.Replica.SubmitAndWait(t.Context(), cluster.AuthVersion{}, policy)
 		if !errors.Is(err, cluster.ErrNotLeader) {
 			t.Errorf("an honest standby must send an admin to the leader: %v", err)
@@ -196,8 +199,8 @@ func TestStandbyForwardsOnlyData(t *testing.T) {
 			FrameBytesMax: 1 << 20, OnMessage: func(uint64, protocol.Message) error { return nil }})
 		defer tick.Start(t.Context(), func(ctx context.Context) { _ = link.Run(ctx) })()
 
-		link.Notify(&protocol.Forward{Commands: [][]byte{policy, state.Encode(&state.RemoveMember{Node: victim}),
-			state.Encode(&state.SetKafkaAddress{Node: victim, Address: "thief:9093"})}})
+		link.Notify(&protocol.Forward{Commands: [][]byte{policy, state.Encode(&memberstate.RemoveMember{Node: victim}),
+			state.Encode(&memberstate.SetKafkaAddress{Node: victim, Address: "thief:9093"})}})
 		answer, err := (&control.Client{Links: links}).Request(t.Context(), to, w.address(to),
 			&protocol.MemberChange{Action: protocol.ActionRemove, Node: victim})
 		if _, refused := answer.(*protocol.Error); !refused {

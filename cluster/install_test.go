@@ -12,7 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
@@ -74,7 +74,7 @@ func (m *member) big(t *testing.T, p topic.PartitionID, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
 		r, _, err := m.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), crashBody(i)))
-		if err != nil || r.Status != state.StatusOK || r.Offset != topic.Offset(i) {
+		if err != nil || r.Status != apply.StatusOK || r.Offset != topic.Offset(i) {
 			t.Fatalf("publish %d: %+v, %v", i, r, err)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 )
 
 // messageKind is a kind of raft's requests.
@@ -75,7 +75,7 @@ type watchedCluster struct {
 	leaders   map[uint64]string           // Guarded by mu. By term.
 	terms     map[string]uint64           // Guarded by mu. By node.
 	written   map[[2]uint64][32]byte      // Guarded by mu. By index and term.
-	applied   map[uint64]state.Chain      // Guarded by mu. By index.
+	applied   map[uint64]timeline.Chain   // Guarded by mu. By index.
 	committed []committedEntry            // Guarded by mu. By index.
 	trace     []string                    // Guarded by mu.
 }
@@ -86,7 +86,7 @@ type committedEntry struct{ index, term, seenIn uint64 }
 func newWatchedCluster(t *testing.T, ids ...string) *watchedCluster {
 	w := &watchedCluster{testCluster: newTestCluster(t, ids...), began: time.Now(),
 		slowDisk: map[string]time.Duration{}, replicas: map[string]*cluster.Replica{}, leaders: map[uint64]string{},
-		terms: map[string]uint64{}, written: map[[2]uint64][32]byte{}, applied: map[uint64]state.Chain{}}
+		terms: map[string]uint64{}, written: map[[2]uint64][32]byte{}, applied: map[uint64]timeline.Chain{}}
 	t.Cleanup(func() { // seeds fix neither raft's timers nor Go's scheduling
 		w.mu.Lock()
 		defer w.mu.Unlock()

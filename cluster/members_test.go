@@ -16,6 +16,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/poll"
@@ -238,7 +240,7 @@ func TestMembersStale(t *testing.T) {
 	inTestCluster(t, func(t *testing.T, f *testCluster) {
 		leader, _ := f.startWithRecords()
 		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
-			state.Encode(&state.SetPolicy{Document: []byte("x"), By: "test"})); err != nil ||
+			state.Encode(&policystate.SetPolicy{Document: []byte("x"), By: "test"})); err != nil ||
 			!r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
@@ -398,7 +400,7 @@ func TestNodeLearnsItsRemovalFromRefusals(t *testing.T) {
 		gone := f.follower(leader)
 		hold := leader.Replica.HoldChanges()
 		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
-			state.Encode(&state.RemoveMember{Node: string(gone.id)})); err != nil || !r.Status.Done() {
+			state.Encode(&memberstate.RemoveMember{Node: string(gone.id)})); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
 
@@ -477,7 +479,7 @@ func TestRemovedHearsItFromOne(t *testing.T) {
 		f.settle()
 		release := leader.Replica.HoldChanges()
 		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
-			state.Encode(&state.RemoveMember{Node: id})); err != nil || !r.Status.Done() {
+			state.Encode(&memberstate.RemoveMember{Node: id})); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
 
@@ -501,7 +503,7 @@ func TestMembersRemoveHalf(t *testing.T) {
 		gone := f.follower(leader)
 		hold := leader.Replica.HoldChanges()
 		if r, _, err := leader.Replica.ProposeAndWait(t.Context(),
-			state.Encode(&state.RemoveMember{Node: string(gone.id)})); err != nil || !r.Status.Done() {
+			state.Encode(&memberstate.RemoveMember{Node: string(gone.id)})); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
 

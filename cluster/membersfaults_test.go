@@ -15,7 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -96,7 +96,7 @@ func (c *memberChurn) submitter(number int) func(propose.AuthVersion, []byte, pr
 			at = live[number%len(live)]
 		}
 		inFlight.Add(1)
-		at.Replica.Submit(j, cmd, func(r state.Result, index uint64, err error) {
+		at.Replica.Submit(j, cmd, func(r apply.Result, index uint64, err error) {
 			inFlight.Add(-1)
 			done(r, index, err)
 		})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -45,7 +46,7 @@ func hasLayout(view *state.View, log *storage.Log) bool {
 
 func (s *replicaSet) trim(p topic.PartitionID, low topic.Offset) {
 	s.t.Helper()
-	cmd := state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: p, Low: low}}})
+	cmd := state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: p, Low: low}}})
 	if _, _, err := s.leader().Replica.ProposeAndWait(s.t.Context(), cmd); err != nil {
 		s.t.Fatal(err)
 	}

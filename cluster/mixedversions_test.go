@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -66,7 +67,7 @@ func TestMixedClusterLogsNoNewCommand(t *testing.T) {
 		f.start("n3")
 		n := f.ready(f.ids...)
 		p := createTopic(t, n.Replica, "orders")
-		cmd := state.Encode(&state.SetEncryptionKey{Node: "n1", Key: state.EncryptionKey{1}})
+		cmd := state.Encode(&memberstate.SetEncryptionKey{Node: "n1", Key: memberstate.EncryptionKey{1}})
 		cmd[0] = format.Command.Newest() + 1
 		refused := func(why string, ids ...string) {
 			t.Helper()

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/memnet"
@@ -133,9 +133,9 @@ func burst(t *testing.T, through *member, p topic.PartitionID, records, recordBy
 	for i := range records {
 		answered.Add(1)
 		through.Replica.Submit(cluster.AuthVersion{}, publish(p, 1, uint64(i), make([]byte, recordBytes)),
-			func(r state.Result, _ uint64, err error) {
+			func(r apply.Result, _ uint64, err error) {
 				defer answered.Done()
-				if err != nil || r.Status != state.StatusOK {
+				if err != nil || r.Status != apply.StatusOK {
 					t.Errorf("record %d: status %v, %v", i, r.Status, err)
 				}
 			})

@@ -29,7 +29,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/ticketkey"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/accept"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -213,7 +213,7 @@ func (r *Replica) connect(c *raft.Config) (*peers, error) {
 	public := n.key.Public()
 	join := &membership.JoinList{Nodes: p.Join, Expect: p.BootstrapExpect}
 	members := r.memberOptions()
-	n.directory = membership.NewDirectory(members, join, n.promises, state.Member{Node: r.options.NodeID,
+	n.directory = membership.NewDirectory(members, join, n.promises, memberstate.Member{Node: r.options.NodeID,
 		Disk: r.dir.Disk(), Client: p.Client, Software: p.Software, EncryptionKey: public})
 
 	n.links = peer.New(peer.Options{Node: r.options.NodeID, Software: p.Software, Identity: p.Identity,

@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/archiver"
 	"github.com/waxwing-mq/waxwing/cluster/internal/cleaner"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -49,7 +49,7 @@ type Options struct {
 	NodeID     string       // never changes for a data folder
 	Lock       *datadir.Dir // the lock of Dir, if the caller owns it; if nil, the replica locks Dir itself
 	Log        *storage.Log // where committed batches go
-	Limits     state.Limits
+	Limits     apply.Limits
 	QueueBytes int // limit for queued commands, beyond which Propose waits (64 MiB)
 
 	// AppendEntries bounds raft's memory. raft sends and caches this many entries at a time, and reads about twice as many

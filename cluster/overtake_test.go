@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/internal/leadership"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -115,7 +115,7 @@ func (r *overtakeRun) publishUntil(ctx context.Context, p topic.PartitionID) int
 		r.mu.Unlock()
 
 		for _, g := range leaders {
-			g.Propose(publish(p, 1, uint64(i), smallBody(i)), func(result state.Result, _ uint64, err error) {
+			g.Propose(publish(p, 1, uint64(i), smallBody(i)), func(result apply.Result, _ uint64, err error) {
 				r.mu.Lock()
 				defer r.mu.Unlock()
 				if err == nil && result.Status.Done() {
@@ -394,7 +394,7 @@ func TestFollowerCommitsOnlyWhatMatches(t *testing.T) {
 			return nil
 		})
 
-		leader.Replica.Propose(publish(p, 1, 0, smallBody(0)), func(state.Result, uint64, error) {})
+		leader.Replica.Propose(publish(p, 1, 0, smallBody(0)), func(apply.Result, uint64, error) {})
 		time.Sleep(time.Second)
 		if has := follower.Replica.Raft().LastIndex(); has <= last || follower.Replica.View().NextOffset(p) != 0 {
 			t.Errorf("the follower has entries up to %d, and has applied %d; only %d are committed", has,

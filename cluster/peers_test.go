@@ -18,7 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
@@ -361,7 +361,7 @@ func (m *member) fill(t *testing.T, p topic.PartitionID, from, to int) {
 	t.Helper()
 	for i := from; i < to; i++ {
 		r, _, err := m.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), smallBody(i)))
-		if err != nil || r.Status != state.StatusOK || r.Offset != topic.Offset(i) {
+		if err != nil || r.Status != apply.StatusOK || r.Offset != topic.Offset(i) {
 			t.Fatalf("publish %d: %+v, %v", i, r, err)
 		}
 	}

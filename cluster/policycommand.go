@@ -3,12 +3,13 @@ package cluster
 import (
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 )
 
 // PolicyCommand encodes the change of a policy. Every change but the first policy must use it, or a restored OIDC rule
 // would revive the certificates that have ended without it.
-func (r *Replica) PolicyCommand(set *state.SetPolicy) []byte {
+func (r *Replica) PolicyCommand(set *policystate.SetPolicy) []byte {
 	view := r.View()
 	if !view.Has(feature.Readmissions) {
 		return state.Encode(set)
@@ -20,9 +21,9 @@ func (r *Replica) PolicyCommand(set *state.SetPolicy) []byte {
 		replaced = current.Document
 	}
 
-	cmd := &state.SetReadmittingPolicy{SetPolicy: *set}
+	cmd := &policystate.SetReadmittingPolicy{SetPolicy: *set}
 	for _, added := range policy.Readmitted(replaced, set.Document) {
-		cmd.Readmissions = append(cmd.Readmissions, state.Readmission(added))
+		cmd.Readmissions = append(cmd.Readmissions, policystate.Readmission(added))
 	}
 
 	if len(cmd.Readmissions) == 0 {

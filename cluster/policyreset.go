@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 )
 
@@ -57,7 +57,7 @@ func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 	}
 
 	result, index, err := r.SubmitAndWait(ctx, auth, r.PolicyCommand(
-		&state.SetPolicy{Expect: *reset.Replaces, Document: document, By: "waxwing policy reset"}))
+		&policystate.SetPolicy{Expect: *reset.Replaces, Document: document, By: "waxwing policy reset"}))
 	switch {
 	case err != nil || r.WaitApplied(ctx, index) != nil:
 		r.options.Logger.Warn("the policy was not reset yet; retrying; if this repeats, check that a majority of the "+

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/keyring"
@@ -49,7 +50,7 @@ func CheckLayout(dir string, keys *keyring.Ring) error {
 
 func checkCheckpointLayout(chunks iter.Seq2[[]byte, error]) error {
 	converted := false
-	m, err := state.Restore(state.Limits{}, func(yield func([]byte, error) bool) {
+	m, err := state.Restore(apply.Limits{}, func(yield func([]byte, error) bool) {
 		for chunk, err := range chunks {
 			converted = converted || state.IsPrereleaseHead(chunk)
 			if !yield(chunk, err) {

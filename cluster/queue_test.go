@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 )
 
 // TestOutcomes: only errors from before raft writes an entry are rejections (docs/internals/design.md).
@@ -74,7 +74,7 @@ func TestGroupCommit(t *testing.T) {
 			}
 
 			for _, size := range step.sizes {
-				q.Propose(make([]byte, size), func(state.Result, uint64, error) {})
+				q.Propose(make([]byte, size), func(apply.Result, uint64, error) {})
 				synctest.Wait()
 			}
 

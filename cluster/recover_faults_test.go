@@ -13,7 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
@@ -261,7 +261,7 @@ func checkRecovered(t *testing.T, dir string, found recovery.SurvivorReport) {
 	m := &member{id: "n1", Replica: n.Replica, Log: n.Log}
 	m.holds(t, orders.Partitions[0], 40)
 	if r, _, err := n.Replica.ProposeAndWait(t.Context(),
-		publish(orders.Partitions[0], 2, 0, smallBody(40))); err != nil || r.Status != state.StatusOK ||
+		publish(orders.Partitions[0], 2, 0, smallBody(40))); err != nil || r.Status != apply.StatusOK ||
 		r.Offset != 40 {
 		t.Errorf("publish: %+v, %v", r, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
@@ -348,7 +349,7 @@ func TestRepairUnderLoad(t *testing.T) {
 				low += 15
 				if _, _, err := c.leader().Replica.ProposeAndWait(t.Context(),
 					state.Encode(
-						&state.Trim{Offsets: []state.LowOffset{{Partition: p, Low: topic.Offset(low)}}})); err != nil {
+						&state.Trim{Offsets: []topicstate.LowOffset{{Partition: p, Low: topic.Offset(low)}}})); err != nil {
 					t.Fatal(err)
 				}
 			}

@@ -13,6 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -21,7 +22,7 @@ import (
 
 // RestoreState makes a state machine from the checkpoint of a segment, which must belong to the entry at which the
 // segment ends.
-func RestoreState(limits state.Limits, chunks iter.Seq2[[]byte, error], index, segment uint64) (*state.Machine, error) {
+func RestoreState(limits apply.Limits, chunks iter.Seq2[[]byte, error], index, segment uint64) (*state.Machine, error) {
 	m, err := state.Restore(limits, chunks)
 	if err != nil {
 		return nil, err
@@ -34,7 +35,7 @@ func RestoreState(limits state.Limits, chunks iter.Seq2[[]byte, error], index, s
 }
 
 // ApplyEntry applies an entry, unless it is to be skipped. A panic becomes an error.
-func ApplyEntry(m *state.Machine, skipped *datadir.SkippedEntries, l *raft.Log, e *state.Effects,
+func ApplyEntry(m *state.Machine, skipped *datadir.SkippedEntries, l *raft.Log, e *apply.Effects,
 	log *slog.Logger) (err error) {
 	if skipped.Contains(l) {
 		log.Warn("an entry of the log is skipped, as skip.json says; no action is needed; see docs/runbooks/bad-entry.md",
@@ -64,7 +65,7 @@ func RestorePartitions(log *storage.Log, view *state.View) error {
 
 // StoreEffects passes all effects of an entry to the log, except a rotation. view is the state after the entry. batches
 // is a scratch buffer, which is returned for reuse in the next call.
-func StoreEffects(log *storage.Log, view *state.View, e *state.Effects, batches []storage.Batch) ([]storage.Batch,
+func StoreEffects(log *storage.Log, view *state.View, e *apply.Effects, batches []storage.Batch) ([]storage.Batch,
 	error) {
 	batches = batches[:0]
 	for _, a := range e.Appends {

@@ -25,6 +25,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/segmentsync"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -470,12 +472,12 @@ func (r *Replica) WatchCommits() (stop func()) {
 }
 
 // Uses is state.Machine.Uses.
-func (r *Replica) Uses(topics, partitions int) []state.Use {
+func (r *Replica) Uses(topics, partitions int) []apply.Use {
 	return r.fsm.machine.Uses(topics, partitions, r.LogTimeMs())
 }
 
 // ErasedJobs is retention.Eraser.ErasedJobs.
-func (r *Replica) ErasedJobs() map[state.GroupID]retention.ErasedJobs { return r.eraser.ErasedJobs() }
+func (r *Replica) ErasedJobs() map[topic.GroupID]retention.ErasedJobs { return r.eraser.ErasedJobs() }
 
 // SetRunningJobs is retention.Eraser.SetRunningJobs.
 func (r *Replica) SetRunningJobs(running retention.RunningJobs) { r.eraser.SetRunningJobs(running) }
@@ -484,12 +486,12 @@ func (r *Replica) SetRunningJobs(running retention.RunningJobs) { r.eraser.SetRu
 func (r *Replica) KafkaRoom() int { return r.fsm.machine.KafkaRoom() }
 
 // KafkaShareOf is state.Machine.KafkaShareOf.
-func (r *Replica) KafkaShareOf(c *state.Publish) state.KafkaShare {
+func (r *Replica) KafkaShareOf(c *producerstate.Publish) producerstate.KafkaShare {
 	return r.fsm.machine.KafkaShareOf(c, r.LogTimeMs())
 }
 
 // IsRepeat is state.Machine.IsRepeat.
-func (r *Replica) IsRepeat(a *state.PublishAttempt) bool { return r.fsm.machine.IsRepeat(a) }
+func (r *Replica) IsRepeat(a *producerstate.PublishAttempt) bool { return r.fsm.machine.IsRepeat(a) }
 
 // KafkaProducers is state.Machine.KafkaProducers.
 func (r *Replica) KafkaProducers(id topic.PartitionID) []state.ProducerState {

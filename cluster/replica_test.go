@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
@@ -34,7 +34,7 @@ func TestAcknowledgedSurvivesRestart(t *testing.T) {
 	for i := range batches {
 		r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(2*i), fmt.Append(nil, "a", i),
 			fmt.Append(nil, "b", i)))
-		if err != nil || r.Status != state.StatusOK || r.Offset != topic.Offset(2*i) {
+		if err != nil || r.Status != apply.StatusOK || r.Offset != topic.Offset(2*i) {
 			t.Fatalf("publish %d: %+v, %v", i, r, err)
 		}
 	}
@@ -57,7 +57,7 @@ func TestAcknowledgedSurvivesRestart(t *testing.T) {
 	checkBodies(t, data)
 	r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, 2*batches-2, fmt.Append(nil, "a", batches-1),
 		fmt.Append(nil, "b", batches-1)))
-	if err != nil || r.Status != state.StatusDuplicate || r.Offset != 2*batches-2 {
+	if err != nil || r.Status != apply.StatusDuplicate || r.Offset != 2*batches-2 {
 		t.Errorf("repeat after the restart: %+v, %v", r, err)
 	}
 }
@@ -103,8 +103,8 @@ func BenchmarkPropose(b *testing.B) {
 				sequence += uint64(records)
 				window <- struct{}{}
 				wg.Add(1)
-				n.Replica.Propose(cmd, func(r state.Result, _ uint64, err error) {
-					if err != nil || r.Status != state.StatusOK {
+				n.Replica.Propose(cmd, func(r apply.Result, _ uint64, err error) {
+					if err != nil || r.Status != apply.StatusOK {
 						b.Errorf("%+v, %v", r, err)
 					}
 					<-window
@@ -147,7 +147,7 @@ func TestShutdownAnswersEverything(t *testing.T) {
 
 					answers.Add(1)
 					n.Replica.Propose(publish(p, byte(i), sequence, []byte("x")),
-						func(_ state.Result, _ uint64, err error) {
+						func(_ apply.Result, _ uint64, err error) {
 							defer answers.Done()
 							if err == nil && acked.Add(1) == 100 {
 								close(reached)

@@ -11,6 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
@@ -27,7 +29,8 @@ func TestPolicyResetInCluster(t *testing.T) {
 		id := string(f.follower(leader).id)
 		restart := func(meanwhile, want string) {
 			t.Helper()
-			set := state.SetPolicy{Expect: leader.Replica.View().Policy().Version, Document: []byte(meanwhile), By: "admin"}
+			set := policystate.SetPolicy{Expect: leader.Replica.View().Policy().Version, Document: []byte(meanwhile),
+				By: "admin"}
 			if r, _, err := leader.Replica.ProposeAndWait(t.Context(), state.Encode(&set)); err != nil ||
 				!r.Status.Done() {
 				t.Fatal(r, err)
@@ -60,7 +63,7 @@ func TestPolicyResetInCluster(t *testing.T) {
 
 func revokeIdentity(t *testing.T, leader *member, identity string) {
 	t.Helper()
-	revoke := state.Revoke{Entry: state.Revocation{Kind: state.RevokeIdentity, Value: identity}, By: "thief"}
+	revoke := certstate.Revoke{Entry: certstate.Revocation{Kind: protocol.RevokeIdentity, Value: identity}, By: "thief"}
 	if r, _, err := leader.Replica.ProposeAndWait(t.Context(), state.Encode(&revoke)); err != nil || !r.Status.Done() {
 		t.Fatal(r, err)
 	}

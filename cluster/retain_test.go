@@ -12,18 +12,20 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // createLimited makes a topic with limits and returns its partition.
-func createLimited(t testing.TB, g *cluster.Replica, name topic.Name, spec state.Spec) topic.PartitionID {
+func createLimited(t testing.TB, g *cluster.Replica, name topic.Name, spec protocol.TopicSpec) topic.PartitionID {
 	t.Helper()
 	spec.Partitions = 1
 	r, _, err := g.ProposeAndWait(t.Context(),
 		state.Encode(&state.CreateTopic{Name: name, Spec: spec, By: "test"}))
-	if err != nil || r.Status != state.StatusOK {
+	if err != nil || r.Status != apply.StatusOK {
 		t.Fatalf("create topic: %+v, %v", r, err)
 	}
 	return r.Topic.Partitions[0]
@@ -44,9 +46,9 @@ func TestRetainRecordsAndBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	few := createLimited(t, n.Replica, "few", state.Spec{MaxRecords: 7})
-	small := createLimited(t, n.Replica, "small", state.Spec{MaxBytes: 200 << 10})
-	all := createLimited(t, n.Replica, "all", state.Spec{})
+	few := createLimited(t, n.Replica, "few", protocol.TopicSpec{MaxRecords: 7})
+	small := createLimited(t, n.Replica, "small", protocol.TopicSpec{MaxBytes: 200 << 10})
+	all := createLimited(t, n.Replica, "all", protocol.TopicSpec{})
 	for _, p := range []topic.PartitionID{few, small, all} {
 		fillTopic(t, n, p, 0, 40) // of 64 KiB
 	}
@@ -76,7 +78,7 @@ func TestRetainAge(t *testing.T) {
 	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		n := clustertest.Start(t, t.TempDir())
-		p := createLimited(t, n.Replica, "brief", state.Spec{MaxAge: 24 * time.Minute})
+		p := createLimited(t, n.Replica, "brief", protocol.TopicSpec{MaxAge: 24 * time.Minute})
 		for i := range 10 {
 			fillTopic(t, n, p, i, i+1)
 			time.Sleep(time.Minute)
@@ -105,7 +107,7 @@ func TestRetainAge(t *testing.T) {
 // tenant is a topic of TestDiskStaysBounded: how much it gets in a round, and how much of it stays.
 type tenant struct {
 	name    topic.Name
-	spec    state.Spec
+	spec    protocol.TopicSpec
 	records int // per round
 	body    int
 	p       topic.PartitionID
@@ -117,7 +119,7 @@ func (t *tenant) round(test *testing.T, n *clustertest.Node) {
 	for range t.records {
 		r, _, err := n.Replica.ProposeAndWait(test.Context(),
 			publish(t.p, 1, uint64(t.next), bytes.Repeat([]byte{byte(t.next), byte(t.next >> 8)}, t.body/2)))
-		if err != nil || r.Status != state.StatusOK {
+		if err != nil || r.Status != apply.StatusOK {
 			test.Fatalf("%s: publish: %+v, %v", t.name, r, err)
 		}
 		t.next++
@@ -136,11 +138,11 @@ func TestDiskStaysBounded(t *testing.T) {
 		tenants := []*tenant{
 			{name: "pins", records: 2, body: 500},
 			{name: "keeps", records: 2, body: 32 << 10},
-			{name: "bytes", spec: state.Spec{MaxBytes: 2 << 20}, records: 30, body: 32 << 10},
-			{name: "more-bytes", spec: state.Spec{MaxBytes: 6 << 20}, records: 10, body: 64 << 10},
-			{name: "records", spec: state.Spec{MaxRecords: 10}, records: 20, body: 16 << 10},
-			{name: "age", spec: state.Spec{MaxAge: 10 * time.Minute}, records: 8, body: 16 << 10},
-			{name: "all-three", spec: state.Spec{MaxAge: 30 * time.Minute, MaxBytes: 1 << 20, MaxRecords: 1000},
+			{name: "bytes", spec: protocol.TopicSpec{MaxBytes: 2 << 20}, records: 30, body: 32 << 10},
+			{name: "more-bytes", spec: protocol.TopicSpec{MaxBytes: 6 << 20}, records: 10, body: 64 << 10},
+			{name: "records", spec: protocol.TopicSpec{MaxRecords: 10}, records: 20, body: 16 << 10},
+			{name: "age", spec: protocol.TopicSpec{MaxAge: 10 * time.Minute}, records: 8, body: 16 << 10},
+			{name: "all-three", spec: protocol.TopicSpec{MaxAge: 30 * time.Minute, MaxBytes: 1 << 20, MaxRecords: 1000},
 				records: 100, body: 2000},
 		}
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -15,18 +16,20 @@ const (
 )
 
 // revocationReset is a pending `waxwing revoke reset`.
-type revocationReset struct{ command state.RevokeSince }
+type revocationReset struct{ command certstate.RevokeSince }
 
 // spares reports whether an entry stays, although it lies in the span of the reset. Shutting out a second thief must
 // not let the first one in. A reset that names nobody spares nothing, so that it can undo an earlier one.
-func (r *revocationReset) spares(e state.Revocation) bool {
+func (r *revocationReset) spares(e certstate.Revocation) bool {
 	return r.command.Undoes(e) && e.By == resetAuthor && r.command.Entry.Kind != 0
 }
 
-func (r *revocationReset) undoes(e state.Revocation) bool { return r.command.Undoes(e) && !r.spares(e) }
+func (r *revocationReset) undoes(e certstate.Revocation) bool {
+	return r.command.Undoes(e) && !r.spares(e)
+}
 
 // commands divides the span of the reset at the entries that it spares. The first command also revokes the thief.
-func (r *revocationReset) commands(view *state.View) []*state.RevokeSince {
+func (r *revocationReset) commands(view *state.View) []*certstate.RevokeSince {
 	var spared []int64
 	for e := range view.RevocationList().All() {
 		if r.spares(e) {
@@ -35,10 +38,10 @@ func (r *revocationReset) commands(view *state.View) []*state.RevokeSince {
 	}
 	slices.Sort(spared)
 
-	commands := []*state.RevokeSince{new(r.command)}
+	commands := []*certstate.RevokeSince{new(r.command)}
 	for i, atMs := range slices.Compact(spared) {
 		commands[i].UndoMs = atMs - 1
-		rest := &state.RevokeSince{Revoke: state.Revoke{By: resetAuthor}, SinceMs: atMs + 1, UndoMs: r.command.UndoMs}
+		rest := &certstate.RevokeSince{Revoke: certstate.Revoke{By: resetAuthor}, SinceMs: atMs + 1, UndoMs: r.command.UndoMs}
 		commands = append(commands, rest)
 	}
 	return commands
@@ -47,7 +50,7 @@ func (r *revocationReset) commands(view *state.View) []*state.RevokeSince {
 // Revocations returns the revocations of view that this node enforces: all except those that a pending `waxwing revoke
 // reset` undoes. The reset must take effect before it is committed, because those revocations may keep the nodes from
 // connecting, and so from forming a quorum.
-func (r *Replica) Revocations(view *state.View) state.RevocationList {
+func (r *Replica) Revocations(view *state.View) certstate.RevocationList {
 	if reset := r.revocationReset.Load(); reset != nil {
 		return view.RevocationList().Without(reset.undoes)
 	}
@@ -58,9 +61,9 @@ func (r *Replica) Revocations(view *state.View) state.RevocationList {
 func (r *Replica) loadRevocationReset() error {
 	reset, err := r.dir.RevocationReset()
 	if reset != nil {
-		entry, _ := state.RevocationOf(&reset.Revoke)             // zero if it names nothing
+		entry, _ := certstate.RevocationOf(&reset.Revoke)         // zero if it names nothing
 		entry.AtMs = max(time.Now().UnixMilli(), reset.UntilMs+1) // after the undone period, so that a repeat keeps it
-		command := state.RevokeSince{Revoke: state.Revoke{Entry: entry, By: resetAuthor},
+		command := certstate.RevokeSince{Revoke: certstate.Revoke{Entry: entry, By: resetAuthor},
 			SinceMs: reset.SinceMs, UndoMs: reset.UntilMs}
 		r.revocationReset.Store(&revocationReset{command})
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -117,7 +118,7 @@ func TestTruncationKeepsOlderEntries(t *testing.T) {
 
 		for i := range 10 {
 			old.Replica.Propose(publish(p, 9, uint64(i), []byte("never committed")),
-				func(_ state.Result, _ uint64, err error) {
+				func(_ apply.Result, _ uint64, err error) {
 					if err == nil {
 						t.Error("a leader without followers acknowledged a record")
 					}

@@ -16,7 +16,7 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -31,7 +31,7 @@ func fillTopic(t testing.TB, n *clustertest.Node, p topic.PartitionID, from, to 
 	t.Helper()
 	for i := from; i < to; i++ {
 		r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, uint64(i), crashBody(i)))
-		if err != nil || r.Status != state.StatusOK || r.Offset != topic.Offset(i) {
+		if err != nil || r.Status != apply.StatusOK || r.Offset != topic.Offset(i) {
 			t.Fatalf("publish %d: %+v, %v", i, r, err)
 		}
 	}
@@ -96,7 +96,7 @@ func TestSegments(t *testing.T) {
 	n = clustertest.StartWith(t, dir, smallSegment)
 	checkTopic(t, n, p, 0, records)
 	if r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(p, 1, records-1, crashBody(records-1))); err != nil ||
-		r.Status != state.StatusDuplicate || r.Offset != records-1 {
+		r.Status != apply.StatusDuplicate || r.Offset != records-1 {
 		t.Errorf("a repeat after the restart: %+v, %v: the checkpoint has no producers", r, err)
 	}
 	fillTopic(t, n, p, records, records+50)

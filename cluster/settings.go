@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"iter"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -20,7 +20,7 @@ var ErrNoArchive = errors.New("a tiered topic keeps old records in the archive's
 // CheckSettings returns an error if a topic cannot get the settings in spec: a setting needs a newer cluster version,
 // or tiering needs an archive (ErrNoArchive). A topic that is already tiered is exempt from the second check, so that
 // it can still be changed.
-func (r *Replica) CheckSettings(name topic.Name, spec *state.Spec) error {
+func (r *Replica) CheckSettings(name topic.Name, spec *protocol.TopicSpec) error {
 	if err := r.checkVersions(setting.Topic.Values(spec)); err != nil {
 		return err
 	}
@@ -31,7 +31,7 @@ func (r *Replica) CheckSettings(name topic.Name, spec *state.Spec) error {
 }
 
 // CheckGroupSettings returns an error if a setting in spec needs a newer cluster version.
-func (r *Replica) CheckGroupSettings(spec *state.GroupSpec) error {
+func (r *Replica) CheckGroupSettings(spec *protocol.GroupSpec) error {
 	return r.checkVersions(setting.Group.Values(spec))
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -39,11 +40,11 @@ func TestSkipEntry(t *testing.T) {
 	}
 	part := createTopic(t, n.Replica, "orders")
 	if r, _, err := n.Replica.ProposeAndWait(t.Context(), publish(part, 1, 0, []byte("before"))); err != nil ||
-		r.Status != state.StatusOK {
+		r.Status != apply.StatusOK {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	index := n.Replica.Status().Last + 1
-	cluster.ProposeUnchecked(n.Replica, []byte{1, 200, 0x90}, func(state.Result, uint64, error) {})
+	cluster.ProposeUnchecked(n.Replica, []byte{1, 200, 0x90}, func(apply.Result, uint64, error) {})
 	if err := <-failed; !strings.Contains(err.Error(), "newer waxwing") {
 		t.Errorf("the node ended: %v", err)
 	}
@@ -78,7 +79,7 @@ func TestSkipEntry(t *testing.T) {
 		}
 		p, _ := n.Replica.View().Partition(part)
 		if r, _, err := n.Replica.ProposeAndWait(t.Context(),
-			publish(part, 1, uint64(p.Next), []byte("behind"))); err != nil || r.Status != state.StatusOK {
+			publish(part, 1, uint64(p.Next), []byte("behind"))); err != nil || r.Status != apply.StatusOK {
 			t.Errorf("publish behind it: %+v, %v", r, err)
 		}
 		if _, _, err := n.Replica.ProposeAndWait(t.Context(),

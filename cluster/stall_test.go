@@ -10,7 +10,9 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
@@ -20,14 +22,14 @@ import (
 // pendingReply is a command's answer, when it comes.
 type pendingReply struct {
 	answers int
-	result  state.Result
+	result  apply.Result
 	err     error
 }
 
 // proposeNote does not wait. The answer comes from a goroutine of the replica: read it after synctest.Wait.
 func proposeNote(g *cluster.Replica, cmd []byte) *pendingReply {
 	a := new(pendingReply)
-	g.Propose(cmd, func(r state.Result, _ uint64, err error) { a.answers, a.result, a.err = a.answers+1, r, err })
+	g.Propose(cmd, func(r apply.Result, _ uint64, err error) { a.answers, a.result, a.err = a.answers+1, r, err })
 	return a
 }
 
@@ -101,7 +103,7 @@ func TestDiskStalls(t *testing.T) {
 		again, next := publishOne(1), publishOne(2)
 		time.Sleep(time.Second)
 		synctest.Wait()
-		if again.err != nil || again.result.Status != state.StatusDuplicate || next.err != nil ||
+		if again.err != nil || again.result.Status != apply.StatusDuplicate || next.err != nil ||
 			next.result.Offset != 2 {
 			t.Errorf("after the disk answered: %+v, %+v", again, next)
 		}
@@ -173,7 +175,7 @@ func TestDiskStallsLater(t *testing.T) {
 		at := func(name topic.Name, after time.Duration) *pendingReply {
 			time.Sleep(after)
 			a := proposeNote(n.Replica, state.Encode(
-				&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1}, By: "test"}))
+				&state.CreateTopic{Name: name, Spec: protocol.TopicSpec{Partitions: 1}, By: "test"}))
 			time.Sleep(time.Second)
 			synctest.Wait()
 			return a

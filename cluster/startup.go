@@ -14,6 +14,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/internal/readindex"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
 	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
@@ -31,7 +33,7 @@ type startup struct {
 	single    bool // single node
 	node      *raftnode.Node
 	fsm       *fsm
-	propose   func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	propose   func(ctx context.Context, cmd []byte) (apply.Result, uint64, error)
 	reads     *readindex.Finder
 	timeSync  *logtime.Synchronizer
 	directory *membership.Directory // nil on a single node
@@ -162,7 +164,7 @@ func (s *startup) ensureClusterID(ctx context.Context) (bool, error) {
 		return false, nil
 	}
 
-	cmd := state.Init{ClusterID: rand.Text(), Number: 1 + mathrand.N[uint16](state.ClusterNumberMax),
+	cmd := state.Init{ClusterID: rand.Text(), Number: 1 + mathrand.N[uint16](field.ClusterNumberMax),
 		Version: s.directory.FirstVersion()}
 	_, _, err := s.propose(ctx, state.Encode(&cmd))
 	if err != nil && s.single {

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 )
 
 // Submit queues a command (package state) that a client has asked for, and returns; done gets its answer. The command
@@ -27,9 +28,9 @@ func (r *Replica) SubmitRechecked(auth AuthVersion, recheck Recheck, fence *lead
 	case r.network.links == nil:
 		r.Propose(cmd, done)
 	case r.stall.isStalled():
-		done(state.Result{}, 0, propose.RejectedBy(ErrStalled))
+		done(apply.Result{}, 0, propose.RejectedBy(ErrStalled))
 	case !state.NeedsNoVote(cmd, r.options.NodeID) && r.View().IsStandby(r.options.NodeID):
-		done(state.Result{}, 0, propose.RejectedBy(fmt.Errorf("%w: %s", ErrNotLeader, propose.NoVote(r.options.NodeID))))
+		done(apply.Result{}, 0, propose.RejectedBy(fmt.Errorf("%w: %s", ErrNotLeader, propose.NoVote(r.options.NodeID))))
 	default:
 		r.queue.SubmitRechecked(auth, recheck, fence, cmd, done)
 	}
@@ -43,7 +44,7 @@ func (r *Replica) mayForward(node string, cmd []byte) bool {
 // Propose is Submit for a command that this node has decided on as leader. It is rejected if the node does not lead.
 func (r *Replica) Propose(cmd []byte, done Done) {
 	if r.stall.isStalled() {
-		done(state.Result{}, 0, propose.RejectedBy(ErrStalled))
+		done(apply.Result{}, 0, propose.RejectedBy(ErrStalled))
 		return
 	}
 	r.queue.Propose(cmd, done)
@@ -51,7 +52,7 @@ func (r *Replica) Propose(cmd []byte, done Done) {
 
 // SubmitAndWait submits a command and waits for its answer. When ctx ends first the outcome is unknown, and
 // a command that has not left this node yet is dropped: it could undo what its client does next, on another node.
-func (r *Replica) SubmitAndWait(ctx context.Context, auth AuthVersion, cmd []byte) (state.Result, uint64, error) {
+func (r *Replica) SubmitAndWait(ctx context.Context, auth AuthVersion, cmd []byte) (apply.Result, uint64, error) {
 	result, index, err := propose.AwaitReply(ctx, func(done Done) { r.Submit(auth, cmd, done) })
 	if err != nil && ctx.Err() != nil {
 		r.queue.Withdraw(cmd, ctx.Err())
@@ -65,20 +66,20 @@ const refusalCheckTimeout = 2 * time.Second
 // Refuses reports whether a command is certain to fail, and with which result. Such a command need not enter the log.
 // If the state of this node refuses it, Refuses first waits for everything that was acknowledged before the call. When
 // in doubt, or if auth is out of date, it leaves the answer to Submit. A client cannot cut the wait short by leaving.
-func (r *Replica) Refuses(auth AuthVersion, cmd []byte) (state.Result, bool) {
+func (r *Replica) Refuses(auth AuthVersion, cmd []byte) (apply.Result, bool) {
 	return r.RefusesInTurn(func(dryRun func()) { dryRun() }, auth, cmd)
 }
 
 // RefusesInTurn is Refuses, but passes each dry run to inTurn, which must call it and may wait before. The node makes
 // one dry run at a time, so a client with many commands would otherwise hold up all others.
-func (r *Replica) RefusesInTurn(inTurn func(dryRun func()), auth AuthVersion, cmd []byte) (state.Result, bool) {
-	var result state.Result
+func (r *Replica) RefusesInTurn(inTurn func(dryRun func()), auth AuthVersion, cmd []byte) (apply.Result, bool) {
+	var result apply.Result
 	var refused bool
 	dryRun := func() { result, refused = r.fsm.machine.Try(cmd, r.LogTimeMs()) }
 
 	inTurn(dryRun)
 	if !refused {
-		return state.Result{}, false
+		return apply.Result{}, false
 	}
 
 	ctx, cancel := context.WithTimeout(context.Background(), refusalCheckTimeout)
@@ -86,11 +87,11 @@ func (r *Replica) RefusesInTurn(inTurn func(dryRun func()), auth AuthVersion, cm
 
 	p, err := r.reads.Get(ctx)
 	if err != nil {
-		return state.Result{}, false
+		return apply.Result{}, false
 	}
 	staleAuth := !r.SingleNode() && auth.OlderThan(p.AuthVersion)
 	if staleAuth || r.WaitApplied(ctx, p.Index) != nil {
-		return state.Result{}, false
+		return apply.Result{}, false
 	}
 
 	inTurn(dryRun)
@@ -99,7 +100,7 @@ func (r *Replica) RefusesInTurn(inTurn func(dryRun func()), auth AuthVersion, cm
 
 // SubmitUnlessRefused is SubmitAndWait, but keeps a command that is certain to fail out of the log. It then returns
 // index 0.
-func (r *Replica) SubmitUnlessRefused(ctx context.Context, auth AuthVersion, cmd []byte) (state.Result, uint64, error) {
+func (r *Replica) SubmitUnlessRefused(ctx context.Context, auth AuthVersion, cmd []byte) (apply.Result, uint64, error) {
 	if result, refused := r.Refuses(auth, cmd); refused {
 		return result, 0, nil
 	}
@@ -107,12 +108,12 @@ func (r *Replica) SubmitUnlessRefused(ctx context.Context, auth AuthVersion, cmd
 }
 
 // ProposeAndWait is SubmitAndWait for Propose.
-func (r *Replica) ProposeAndWait(ctx context.Context, cmd []byte) (state.Result, uint64, error) {
+func (r *Replica) ProposeAndWait(ctx context.Context, cmd []byte) (apply.Result, uint64, error) {
 	return propose.AwaitReply(ctx, func(done Done) { r.Propose(cmd, done) })
 }
 
 // ProposeUnlessRefused is SubmitUnlessRefused for Propose.
-func (r *Replica) ProposeUnlessRefused(ctx context.Context, cmd []byte) (state.Result, uint64, error) {
+func (r *Replica) ProposeUnlessRefused(ctx context.Context, cmd []byte) (apply.Result, uint64, error) {
 	auth, _ := r.fsm.authVersion()
 	if result, refused := r.Refuses(auth, cmd); refused {
 		return result, 0, nil
@@ -121,6 +122,6 @@ func (r *Replica) ProposeUnlessRefused(ctx context.Context, cmd []byte) (state.R
 }
 
 // RefusesGrowth reports whether the limits have no room for more topics and partitions, as far as this node knows.
-func (r *Replica) RefusesGrowth(growth state.Growth) (state.Result, bool) {
+func (r *Replica) RefusesGrowth(growth state.Growth) (apply.Result, bool) {
 	return r.fsm.machine.TryGrowth(growth)
 }

@@ -12,12 +12,15 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // ask submits a command through a node.
-func (m *member) ask(t *testing.T, auth propose.AuthVersion, cmd []byte) (state.Result, uint64, error) {
+func (m *member) ask(t *testing.T, auth propose.AuthVersion, cmd []byte) (apply.Result, uint64, error) {
 	t.Helper()
 	return m.Replica.SubmitAndWait(contextFor(t, time.Minute), auth, cmd)
 }
@@ -33,7 +36,7 @@ func TestSeveralAnyNode(t *testing.T) {
 			m := f.nodes[id]
 			name := topic.Name("orders." + id)
 			r, index, err := m.ask(t, propose.AuthVersion{Policy: uint64(i)},
-				state.Encode(&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1},
+				state.Encode(&state.CreateTopic{Name: name, Spec: protocol.TopicSpec{Partitions: 1},
 					By: "test"}))
 			if err != nil || !r.Created {
 				t.Fatalf("%s: %+v, %v", id, r, err)
@@ -48,7 +51,7 @@ func TestSeveralAnyNode(t *testing.T) {
 			}
 
 			r, _, err = m.ask(t, propose.AuthVersion{Policy: uint64(i)},
-				state.Encode(&state.SetPolicy{Expect: uint64(i), Document: fmt.Append(nil, i),
+				state.Encode(&policystate.SetPolicy{Expect: uint64(i), Document: fmt.Append(nil, i),
 					By: "test"}))
 			if err != nil || r.PolicyVersion != uint64(i+1) {
 				t.Fatalf("%s: policy: %+v, %v", id, r, err)

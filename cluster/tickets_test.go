@@ -16,6 +16,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/test/harness/clustertest"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
@@ -98,7 +99,7 @@ func TestTicketKeysRemoved(t *testing.T) {
 		}
 
 		r, _, err := n.Replica.ProposeAndWait(t.Context(),
-			state.Encode(&state.RemoveMember{Node: string(gone.id)}))
+			state.Encode(&memberstate.RemoveMember{Node: string(gone.id)}))
 		if err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}
@@ -221,8 +222,8 @@ func TestTicketKeysBadKey(t *testing.T) {
 		}
 
 		f.stop(down)
-		noPoint := state.EncryptionKey(bytes.Repeat([]byte{0xff}, 32))
-		bad := state.Encode(&state.SetEncryptionKey{Node: down, Key: noPoint})
+		noPoint := memberstate.EncryptionKey(bytes.Repeat([]byte{0xff}, 32))
+		bad := state.Encode(&memberstate.SetEncryptionKey{Node: down, Key: noPoint})
 		if r, _, err := n.Replica.ProposeAndWait(t.Context(), bad); err != nil || !r.Status.Done() {
 			t.Fatalf("%+v, %v", r, err)
 		}

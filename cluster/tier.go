@@ -13,8 +13,10 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/offloader"
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // TierUploadsDefault is the default of Options.TierUploads.
@@ -118,7 +120,7 @@ func (r *Replica) askVoters(ctx context.Context, names []string) error {
 }
 
 // ConfirmLoss returns nil if none of the tiered records in a range can be read from the cluster's bucket.
-func (r *Replica) ConfirmLoss(ctx context.Context, p *state.Partition, lost state.OffsetRange) error {
+func (r *Replica) ConfirmLoss(ctx context.Context, p *topicstate.Partition, lost topic.OffsetRange) error {
 	if r.offloader == nil {
 		return errNoBucket
 	}

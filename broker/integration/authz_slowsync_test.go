@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
@@ -39,7 +40,7 @@ func TestAGroupThatIsCreatedDuringASyncKeepsItsMembers(t *testing.T) {
 		must(c.Topics().Create(ctx, "jobs", client.TopicSpec{}))
 
 		stallNext.Store(true)
-		setPolicy := &state.SetPolicy{Expect: 1, Document: []byte(brokertest.Policy + "\n")}
+		setPolicy := &policystate.SetPolicy{Expect: 1, Document: []byte(brokertest.Policy + "\n")}
 		result, _, err := n.Replica.ProposeUnlessRefused(ctx, state.Encode(setPolicy))
 		synctest.Wait()
 		if stallNext.Load() {

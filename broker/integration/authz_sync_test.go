@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
@@ -28,7 +29,7 @@ func TestFormerAdminCannotApplyAPolicy(t *testing.T) {
 	}()
 
 	r, _, err := n.Replica.ProposeAndWait(t.Context(),
-		state.Encode(&state.SetPolicy{Expect: 1,
+		state.Encode(&policystate.SetPolicy{Expect: 1,
 			Document: []byte(brokertest.PolicyFor("c", "publish", `">"`)), By: "test"}))
 	if err != nil || !r.Status.Done() {
 		t.Fatal(r, err)

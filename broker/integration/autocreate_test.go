@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/audit"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -98,7 +99,7 @@ func TestAutoCreateOfDeletedTopic(t *testing.T) {
 		var deleted atomic.Bool
 		deleteTopic := func() {
 			n.Replica.Propose(state.Encode(&state.DeleteTopic{Name: "brief"}),
-				func(r state.Result, _ uint64, err error) { deleted.Store(err == nil && r.Status == state.StatusOK) })
+				func(r apply.Result, _ uint64, err error) { deleted.Store(err == nil && r.Status == apply.StatusOK) })
 			synctest.Wait()
 		}
 

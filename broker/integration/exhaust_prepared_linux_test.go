@@ -19,7 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/kafkaprobe"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
@@ -335,7 +335,7 @@ func actAsKafkaMember(c *conversation, i int) {
 func actAsKafkaConsumer(c *conversation, i int) {
 	id := fmt.Sprint("member-", i)
 	join := kafkatest.JoiningHeartbeat(evilConsumers, id, costlyRegex(i))
-	for n := range state.KafkaSubscribedMax {
+	for n := range groupstate.KafkaSubscribedMax {
 		join.SubscribedTopicNames = append(join.SubscribedTopicNames, evilName(n))
 	}
 

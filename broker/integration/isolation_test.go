@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -40,7 +41,7 @@ func TestGroupsGetNoDeepPatterns(t *testing.T) {
 
 		// This group is from an earlier release.
 		_, _, err := q.cluster.Leader().Replica.ProposeAndWait(ctx,
-			state.Encode(&state.CreateGroup{Name: "g.old", Spec: spec(deep)}))
+			state.Encode(&groupstate.CreateGroup{Name: "g.old", Spec: spec(deep)}))
 		q.must(nil, err)
 		q.must(groups.Alter(ctx, "g.old", spec(deep, "g.>")))
 		q.must(nil, groups.Delete(ctx, "g.old"))
@@ -115,7 +116,7 @@ func TestGroupsOfATenantCrowdNoOthersOutOfAScrape(t *testing.T) {
 		stranger := q.as("stranger")
 		q.must(stranger.Topics().Create(ctx, "g.wide", client.TopicSpec{Partitions: 2000}))
 		for i := range 120 {
-			_, _, err := q.cluster.Leader().Replica.ProposeAndWait(ctx, state.Encode(&state.CreateGroup{
+			_, _, err := q.cluster.Leader().Replica.ProposeAndWait(ctx, state.Encode(&groupstate.CreateGroup{
 				Name: topic.Name(fmt.Sprint("g.g", i)), Spec: client.GroupSpec{Topics: []string{"g.wide"}}, By: "stranger"}))
 			q.must(nil, err)
 		}

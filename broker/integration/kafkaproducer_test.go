@@ -11,6 +11,7 @@ import (
 	kafka "github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
@@ -23,7 +24,8 @@ func TestKafkaProducerAtTheLimitIsToldToRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := brokertest.Start(t, brokertest.Options{Memory: true, AllPorts: true})
 		n.Dial(t, "publisher").Publish("t", 0, "first")
-		_, _, err := n.Replica.ProposeAndWait(t.Context(), state.Encode(&state.SetMemory{Node: "small", Bytes: 128 << 20}))
+		_, _, err := n.Replica.ProposeAndWait(t.Context(),
+			state.Encode(&memberstate.SetMemory{Node: "small", Bytes: 128 << 20}))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -82,7 +84,8 @@ func TestOldKafkaProducersKeepToTheHalfOfTheirIdentity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := brokertest.Start(t, brokertest.Options{Memory: true, AllPorts: true})
 		n.Dial(t, "publisher").Publish("t", 0, "first")
-		_, _, err := n.Replica.ProposeAndWait(t.Context(), state.Encode(&state.SetMemory{Node: "small", Bytes: 128 << 20}))
+		_, _, err := n.Replica.ProposeAndWait(t.Context(),
+			state.Encode(&memberstate.SetMemory{Node: "small", Bytes: 128 << 20}))
 		if err != nil {
 			t.Fatal(err)
 		}

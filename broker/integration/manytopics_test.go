@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -87,7 +88,7 @@ func createMany(t *testing.T, node *brokertest.Node, n int) {
 		wg.Add(1)
 		node.Replica.Propose(state.Encode(
 			&state.CreateTopic{Name: manyName(i), By: "spiffe://test.example/client/" + makers[i%len(makers)]}),
-			func(r state.Result, _ uint64, err error) {
+			func(r apply.Result, _ uint64, err error) {
 				defer wg.Done()
 				<-window
 				if err != nil || !r.Created {

@@ -19,6 +19,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -534,7 +535,7 @@ func TestTheClusterLearnsThatACertificateCannotBeRenewed(t *testing.T) {
 		change := p.change
 		p.change = func(o *node.Options) {
 			change(o)
-			o.Replica.Limits = state.Limits{RenewalChains: 1}
+			o.Replica.Limits = apply.Limits{RenewalChains: 1}
 		}
 	}
 

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -219,7 +219,7 @@ func TestFailedRenewalsDoNotLockOut(t *testing.T) {
 	withIssuingCluster(t, one, day, func(t *testing.T, c *issuingCluster) {
 		service := c.enrolled("orders")
 		wantError(t, os.MkdirAll(service.CertFile+".tmp/obstacle", 0o700), nil)
-		for range state.RenewalChainMax + 1 {
+		for range certstate.RenewalChainMax + 1 {
 			wantError(t, client.Renew(t.Context(), service), os.ErrExist)
 		}
 		wantError(t, os.RemoveAll(service.CertFile+".tmp"), nil)

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -84,7 +84,7 @@ func TestDeduplicationSurvivesFailoverAndRestart(t *testing.T) {
 	suite.Need(t, suite.Full)
 	withCluster(t, func(t *testing.T, s *brokertest.Cluster) {
 		time.Sleep(3 * time.Second)
-		const sent = state.WindowBatches + 6
+		const sent = producerstate.WindowBatches + 6
 		c := s.Leader().Dial(t, "orders")
 		for seq := range uint64(sent) {
 			for _, atomic := range []bool{false, true} {
@@ -105,7 +105,7 @@ func TestDeduplicationSurvivesFailoverAndRestart(t *testing.T) {
 				topic := map[bool]string{false: "plain", true: "atomic"}[atomic]
 				for seq := range uint64(sent) {
 					m := c.Request(numbered(atomic, topic, 1, 0, seq, "r"))
-					if seq < sent-state.WindowBatches {
+					if seq < sent-producerstate.WindowBatches {
 						if brokertest.Code(m) != protocol.CodeSequence {
 							t.Errorf("%s: %s: record %d is too old: %+v", when, topic, seq, m)
 						}

@@ -15,8 +15,11 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -283,13 +286,14 @@ func addQueueAtFirstVersion(t *testing.T, dir string) {
 			t.Fatalf("got %+v and %v, want success", result, err)
 		}
 	}
-	propose(state.Encode(&state.SetPolicy{Expect: store.Replica.View().Policy().Version, Document: []byte(queuePolicy)}))
-	propose(state.Encode(&state.CreateTopic{Name: "secret", Spec: state.Spec{Queue: true}}))
+	propose(state.Encode(&policystate.SetPolicy{Expect: store.Replica.View().Policy().Version,
+		Document: []byte(queuePolicy)}))
+	propose(state.Encode(&state.CreateTopic{Name: "secret", Spec: protocol.TopicSpec{Queue: true}}))
 
 	queue, _ := store.Replica.View().Topic("secret")
 	for group, by := range map[topic.Name]string{"g.workers": "worker", "g.readers": "subscriber"} {
-		propose(state.Encode(&state.CommitOffsets{Group: group, By: "spiffe://test.example/client/" + by,
-			Offsets: []state.CommittedOffset{{Partition: queue.Partitions[0]}}}))
+		propose(state.Encode(&groupstate.CommitOffsets{Group: group, By: "spiffe://test.example/client/" + by,
+			Offsets: []groupstate.CommittedOffset{{Partition: queue.Partitions[0]}}}))
 	}
 
 	if got := store.Replica.View().ClusterVersion(); got != format.First {

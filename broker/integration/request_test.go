@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -374,9 +376,9 @@ func TestReplyMeetsTheCurrentPolicy(t *testing.T) {
 	respond(t, prices, ">", 10)
 	set := func(client string) <-chan uint64 {
 		version := make(chan uint64, 1)
-		n.Replica.Propose(state.Encode(&state.SetPolicy{Expect: n.Replica.View().Policy().Version,
+		n.Replica.Propose(state.Encode(&policystate.SetPolicy{Expect: n.Replica.View().Policy().Version,
 			Document: fmt.Appendf(nil, denyPolicy, client, "consume", "secret")}),
-			func(r state.Result, _ uint64, _ error) { version <- r.PolicyVersion })
+			func(r apply.Result, _ uint64, _ error) { version <- r.PolicyVersion })
 		return version
 	}
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -59,7 +59,7 @@ func (t taker) publish(partition uint32, bodies ...string) {
 	for _, body := range bodies {
 		b.Records = batch.AppendRecord(b.Records, &batch.Record{Key: []byte(body[:1]), Body: []byte(body)})
 	}
-	t.must(&protocol.Publish{Producer: state.HolderOf(bodies[0]), Batches: []protocol.PublishBatch{b}})
+	t.must(&protocol.Publish{Producer: groupstate.HolderOf(bodies[0]), Batches: []protocol.PublishBatch{b}})
 }
 
 // take returns leases, and their records as "body/attempt" with at most two letters of the body.
@@ -226,8 +226,9 @@ func takeAndForge(k taker) {
 	}
 
 	member, s := k.node.Dial(k.t, "other"), mine.Settlement
-	member.Send(&protocol.Consume{Sub: 1, Group: k.group, Window: 5, Member: state.HolderOf(k.node.PKI.Client("user").ID),
-		Held: []protocol.HeldRecord{{ID: s.ID, Offset: s.Offset, Attempt: s.Attempt}}})
+	member.Send(&protocol.Consume{Sub: 1, Group: k.group, Window: 5,
+		Member: groupstate.HolderOf(k.node.PKI.Client("user").ID),
+		Held:   []protocol.HeldRecord{{ID: s.ID, Offset: s.Offset, Attempt: s.Attempt}}})
 	if got := lease(k.t, member); got.Offset != 1 {
 		k.t.Fatalf("a member got %+v", got)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -90,7 +91,7 @@ const registerRetry = time.Second
 
 // registerKafka writes the Kafka address into the replicated state if it has changed. It tries until ctx ends.
 func (n *Node) registerKafka(ctx context.Context) error {
-	c := &state.SetKafkaAddress{Node: n.options.ID, Address: n.advertisedKafka()}
+	c := &memberstate.SetKafkaAddress{Node: n.options.ID, Address: n.advertisedKafka()}
 	if err := state.Check(state.Encode(c)); err != nil {
 		return optionsError{fmt.Errorf("advertise.kafka: %w", err)}
 	}

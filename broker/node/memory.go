@@ -8,6 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -53,8 +55,8 @@ func (o *Options) fitMemory() error {
 // registerMemory writes the memory of this node into the replicated state if it has changed, so that all nodes lower
 // their limits for topics, producers and groups at the same entry.
 func (n *Node) registerMemory(ctx context.Context) error {
-	c := &state.SetMemory{Node: n.options.ID, Bytes: uint64(n.options.Limits.MemoryBytes)}
-	if c.Bytes >= state.MemoryBytesFull { // This much memory lowers no limit, so it counts as unlimited.
+	c := &memberstate.SetMemory{Node: n.options.ID, Bytes: uint64(n.options.Limits.MemoryBytes)}
+	if c.Bytes >= apply.MemoryBytesFull { // This much memory lowers no limit, so it counts as unlimited.
 		c.Bytes = 0
 	}
 	return n.register(ctx, "the memory limit", state.Encode(c),

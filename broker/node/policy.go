@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/manage"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
@@ -73,7 +74,7 @@ func (n *Node) setFirstPolicy(ctx context.Context) error {
 		}
 	}
 
-	set := &state.SetPolicy{Document: doc, By: byPolicyFile + n.options.ID}
+	set := &policystate.SetPolicy{Document: doc, By: byPolicyFile + n.options.ID}
 	r, _, err := n.store.Replica.ProposeAndWait(ctx, state.Encode(set))
 	if err == nil && !r.Status.Done() {
 		err = errors.New(r.Text)

@@ -11,8 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/manage"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
-	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -65,7 +65,7 @@ func (n *Node) applyPolicyFile(ctx context.Context) {
 }
 
 func (n *Node) proposeEditLocked(ctx context.Context, edit *policyEdit) error {
-	set := &state.SetPolicy{Expect: edit.replaces.Policy, Document: edit.document, By: byPolicyFile + n.options.ID}
+	set := &policystate.SetPolicy{Expect: edit.replaces.Policy, Document: edit.document, By: byPolicyFile + n.options.ID}
 	r, index, err := n.store.Replica.SubmitAndWait(ctx, edit.replaces, n.store.Replica.PolicyCommand(set))
 	if err != nil {
 		return err
@@ -172,7 +172,7 @@ func (n *Node) reviewPolicyFileLocked() (_ *policyEdit, problem error) {
 }
 
 // checkEdit says why the node must not replace the policy in force by its edited file.
-func (n *Node) checkEdit(file []byte, baseline datadir.PolicyBaseline, current state.PolicyDoc) error {
+func (n *Node) checkEdit(file []byte, baseline datadir.PolicyBaseline, current policystate.PolicyDoc) error {
 	switch {
 	case baseline.Hash != policy.Digest(current.Document):
 		return fmt.Errorf("the file was not based on version %d of the policy, and could undo it", current.Version)

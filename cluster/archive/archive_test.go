@@ -20,6 +20,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -81,7 +82,7 @@ func sealLog(w archive.Writer, first, last uint64) *archive.Envelope {
 // sealFork is sealLog for a copy of the writer, whose entry at fork is another.
 func sealFork(w archive.Writer, first, last, fork uint64) *archive.Envelope {
 	var entries []archive.Entry
-	var before state.Chain
+	var before timeline.Chain
 	for i := uint64(1); i <= last; i++ {
 		e := archive.Entry{Index: i, Term: 1, Data: state.AppendEntryHeader(nil, int64(10*i))}
 		if i == 15 || i == fork {
@@ -353,7 +354,7 @@ func TestTwoHistoriesNeedAChoice(t *testing.T) {
 				continue
 			}
 
-			var chain state.Chain
+			var chain timeline.Chain
 			for e, err := range chosen.Entries(t.Context(), 0, math.MaxUint64) {
 				if chain = must(e, err).Extend(chain); chain != e.Chain {
 					t.Errorf("%s: choice %d is spliced at entry %d", what, i, e.Index)

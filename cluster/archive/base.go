@@ -6,7 +6,7 @@ import (
 	"io"
 	"math"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -47,7 +47,7 @@ type Base struct {
 	Fingerprint Fingerprint
 
 	Segments []Segment // oldest first
-	Writer   state.WriterID
+	Writer   tierstate.WriterID
 
 	GapFromMs, GapToMs int64 // the last period that cannot be restored, for the next leader; 0 = there is none
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
@@ -35,11 +36,11 @@ type Catalog struct {
 	Newest  uint64   // the last entry that a name mentions
 	History string   // the history that Choose has selected; "" if it had nothing to leave out
 
-	whole   *Catalog           // the catalog with all histories; nil if that is this one
-	revoked []state.Revocation // the revocations that RefuseRevoked has put into Trust
-	bases   []Base             // sorted by Index; Segments is not filled in
-	logs    []Log              // sorted by First
-	runs    []Log              // unbroken ranges of entries, merged from logs; these are not real objects
+	whole   *Catalog               // the catalog with all histories; nil if that is this one
+	revoked []certstate.Revocation // the revocations that RefuseRevoked has put into Trust
+	bases   []Base                 // sorted by Index; Segments is not filled in
+	logs    []Log                  // sorted by First
+	runs    []Log                  // unbroken ranges of entries, merged from logs; these are not real objects
 }
 
 // Period says that each of the entries First to Last can be restored.

@@ -11,7 +11,7 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/snapshot"
@@ -62,9 +62,9 @@ const nameBytesMax = 512
 
 // Writer makes the objects of one node. All fields must be set, except ID.
 type Writer struct {
-	Cluster    string         // the cluster's ID
-	ID         state.WriterID // for the names of log and segment objects
-	Node       string         // the node that Signer's certificate names
+	Cluster    string             // the cluster's ID
+	ID         tierstate.WriterID // for the names of log and segment objects
+	Node       string             // the node that Signer's certificate names
 	Recipients Recipients
 	Signer     *identity.Signer
 }

@@ -11,18 +11,18 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 )
 
 // ErrHistories means that two writers with one cluster ID have archived different entries at the same index.
 var ErrHistories = errors.New("the archive has more than one history, because a copy of a data folder was started")
 
-// Fingerprint identifies an entry together with all entries before it. It is a hash of state.Chain. Unlike the chain it
-// can be public, because it does not let anybody test a guess of what a small entry holds.
+// Fingerprint identifies an entry together with all entries before it. It is a hash of timeline.Chain. Unlike the chain
+// it can be public, because it does not let anybody test a guess of what a small entry holds.
 type Fingerprint uint64
 
 // FingerprintOf returns the fingerprint of an entry, given the chain after that entry.
-func FingerprintOf(index uint64, c state.Chain) Fingerprint {
+func FingerprintOf(index uint64, c timeline.Chain) Fingerprint {
 	sum := sha256.Sum256(binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, index), uint64(c)))
 	return Fingerprint(binary.BigEndian.Uint64(sum[:]))
 }

@@ -8,6 +8,8 @@ import (
 	"io"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
@@ -28,7 +30,7 @@ type Log struct {
 	Signer        uint64      // a short hash of the signer's certificates
 	Changes       bool        // state.HasChanges is true for one of the entries
 	Revokes       bool        // state.HasRevocations is true for one of the entries
-	Writer        state.WriterID
+	Writer        tierstate.WriterID
 }
 
 // Entry is an entry of the raft log. The content of a log object is the chain before its first entry, and the
@@ -39,11 +41,11 @@ type Entry struct {
 	Skipped     bool  // skip.json lists it
 	Data        []byte
 
-	Chain state.Chain // the writer's chain after this entry; set only when an object is read
+	Chain timeline.Chain // the writer's chain after this entry; set only when an object is read
 }
 
 // Extend returns the chain after the entry, given the chain before it. Only commands change the chain.
-func (e *Entry) Extend(c state.Chain) state.Chain {
+func (e *Entry) Extend(c timeline.Chain) timeline.Chain {
 	if e.Type != 0 {
 		return c
 	}
@@ -62,7 +64,7 @@ func (e *Entry) fields(f *codec.Fields) {
 
 // Log makes a log object from consecutive raft entries of any type. The entries must not change until the object has
 // been read. timeMs is the log time at the last entry, and before is the writer's chain before the first.
-func (w Writer) Log(entries []Entry, timeMs int64, before state.Chain) (Log, *Envelope, error) {
+func (w Writer) Log(entries []Entry, timeMs int64, before timeline.Chain) (Log, *Envelope, error) {
 	signer := sha256.Sum256(w.Signer.Bytes())
 	l := Log{TimeMs: timeMs, Signer: binary.BigEndian.Uint64(signer[:])}
 	size := 0
@@ -125,7 +127,7 @@ func (l Log) read(plain io.Reader) ([]Entry, error) {
 
 	entries := make([]Entry, l.Last-l.First+1)
 	err = codec.ReadAll(b, func(f *codec.Fields) {
-		var chain state.Chain
+		var chain timeline.Chain
 		codec.Uint(f, &chain)
 		f.Require(FingerprintOf(l.First-1, chain) == l.Before, codec.ErrRange)
 		for i := range entries {

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
@@ -41,7 +41,7 @@ func BasePrefix(cluster string) string { return cluster + baseFolder }
 const writerSeparator = ".w"
 
 // WriterSuffix returns the end of the names of a writer's objects. It is empty for the ID 0.
-func WriterSuffix(id state.WriterID) string {
+func WriterSuffix(id tierstate.WriterID) string {
 	if id == 0 {
 		return ""
 	}
@@ -50,7 +50,7 @@ func WriterSuffix(id state.WriterID) string {
 }
 
 // CutWriter returns a name without its WriterSuffix, and the writer.
-func CutWriter(name string) (rest string, id state.WriterID) {
+func CutWriter(name string) (rest string, id tierstate.WriterID) {
 	at := max(strings.LastIndex(name, writerSeparator), 0)
 	_, _ = fmt.Sscanf(name[at:], writerSeparator+"%x", &id) // The comparison below finds all errors.
 

@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
@@ -34,7 +36,7 @@ func (c *Catalog) Revocations(ctx context.Context) (view *state.View, complete b
 			return nil, false, err
 		}
 		if e.Applies() {
-			view = view.PreviewRevocations(state.Limits{}, e.Data)
+			view = view.PreviewRevocations(apply.Limits{}, e.Data)
 		}
 	}
 
@@ -51,7 +53,7 @@ func (c *Catalog) stateOf(ctx context.Context, b Base) (*state.View, error) {
 
 // Refusing returns a copy of trust that refuses exactly the given revoked signers. Writers and readers both use it, so
 // they agree on which bases and log objects count.
-func Refusing(trust identity.SignerTrust, revoked ...state.Revocation) identity.SignerTrust {
+func Refusing(trust identity.SignerTrust, revoked ...certstate.Revocation) identity.SignerTrust {
 	trust.Revoked = identity.Revocations{}
 	for _, r := range revoked {
 		e := r.Entry()
@@ -101,17 +103,17 @@ func (c *Catalog) RefuseRevoked(ctx context.Context, except []string) (*Catalog,
 		return nil, err
 	}
 
-	var everRevoked []state.Revocation
+	var everRevoked []certstate.Revocation
 	for _, s := range steps {
 		everRevoked = append(everRevoked, s.added...)
 	}
 	neverRevoked := Refusing(c.Trust, everRevoked...)
 
 	// Replay the steps in order. A base replaces the whole list, and an entry removes single revocations.
-	listed := map[state.Revocation]bool{}
+	listed := map[certstate.Revocation]bool{}
 	for _, s := range steps {
 		if (s.complete || len(s.removed) > 0) && s.by.signedUnder(neverRevoked) {
-			maps.DeleteFunc(listed, func(r state.Revocation, _ bool) bool { return s.complete || s.removed[r] })
+			maps.DeleteFunc(listed, func(r certstate.Revocation, _ bool) bool { return s.complete || s.removed[r] })
 		}
 		for _, r := range s.added {
 			listed[r] = true
@@ -119,7 +121,7 @@ func (c *Catalog) RefuseRevoked(ctx context.Context, except []string) (*Catalog,
 	}
 
 	refusing := *c
-	refusing.revoked = slices.DeleteFunc(slices.Collect(maps.Keys(listed)), func(r state.Revocation) bool {
+	refusing.revoked = slices.DeleteFunc(slices.Collect(maps.Keys(listed)), func(r certstate.Revocation) bool {
 		return slices.Contains(except, r.Value)
 	})
 	refusing.Trust = Refusing(c.Trust, refusing.revoked...)
@@ -130,21 +132,21 @@ func (c *Catalog) RefuseRevoked(ctx context.Context, except []string) (*Catalog,
 // Issuer set, so that they can be compared.
 type revocationStep struct {
 	by       *Object // identifies the signer
-	added    []state.Revocation
-	removed  map[state.Revocation]bool
+	added    []certstate.Revocation
+	removed  map[certstate.Revocation]bool
 	complete bool // the step is a base, so added is the whole list
 }
 
 // stepBetween returns the revocations that were added and removed between two states.
 func stepBetween(by *Object, before, after *state.View) revocationStep {
 	// Every earlier revocation counts as removed until it is found in the later state.
-	s := revocationStep{by: by, removed: map[state.Revocation]bool{}}
+	s := revocationStep{by: by, removed: map[certstate.Revocation]bool{}}
 	for _, r := range before.Revocations() {
-		s.removed[state.Revocation{Kind: r.Kind, Value: r.Value, Issuer: r.Issuer}] = true
+		s.removed[certstate.Revocation{Kind: r.Kind, Value: r.Value, Issuer: r.Issuer}] = true
 	}
 
 	for _, r := range after.Revocations() {
-		r = state.Revocation{Kind: r.Kind, Value: r.Value, Issuer: r.Issuer}
+		r = certstate.Revocation{Kind: r.Kind, Value: r.Value, Issuer: r.Issuer}
 		if !s.removed[r] {
 			s.added = append(s.added, r)
 		}
@@ -176,7 +178,7 @@ func (c *Catalog) revocationSteps(ctx context.Context) (steps []revocationStep, 
 	}
 
 	logs := c.logs
-	empty := state.New(state.Limits{}).View()
+	empty := state.New(apply.Limits{}).View()
 	view := empty
 	for i, b := range c.bases {
 		if heads[i] != nil && lastBase[heads[i].signer.Key()] == i {
@@ -204,7 +206,7 @@ func (c *Catalog) revocationSteps(ctx context.Context) (steps []revocationStep, 
 			for _, e := range entries {
 				if e.Applies() && state.HasRevocations(e.Data) {
 					// The length of the list is not limited here, so that filling it up cannot hide a revocation.
-					next := view.PreviewRevocations(state.Limits{Revocations: math.MaxInt}, e.Data)
+					next := view.PreviewRevocations(apply.Limits{Revocations: math.MaxInt}, e.Data)
 					steps = append(steps, stepBetween(by, view, next))
 					view = next
 				}

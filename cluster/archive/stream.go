@@ -11,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol/snapshot"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
@@ -189,7 +190,7 @@ func (s *Stream) State() (*state.View, error) {
 
 // Machine is like State, but returns a new machine, to which the entries after the base can be applied.
 func (s *Stream) Machine() (*state.Machine, error) {
-	m, err := state.Restore(state.Limits{}, func(yield func([]byte, error) bool) {
+	m, err := state.Restore(apply.Limits{}, func(yield func([]byte, error) bool) {
 		for _, c := range s.baseChunks[1:] {
 			if !yield(c.Payload, nil) {
 				return

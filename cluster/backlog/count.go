@@ -3,7 +3,7 @@ package backlog
 import (
 	"math"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // count is one pass over the backlog of a partition. It reads only what the last pass has not counted.
@@ -18,7 +18,7 @@ type count struct {
 }
 
 // add counts a range. Ranges must come in ascending order.
-func (c *count) add(r state.OffsetRange) {
+func (c *count) add(r topic.OffsetRange) {
 	for !r.IsEmpty() {
 		for len(c.known) > 0 && c.known[0].From < r.End && !c.isValid(&c.known[0], r) {
 			c.known = c.known[1:]
@@ -44,13 +44,13 @@ func (c *count) add(r state.OffsetRange) {
 }
 
 // isValid reports whether all jobs of a piece still count, in the range r.
-func (c *count) isValid(p *Piece, r state.OffsetRange) bool {
+func (c *count) isValid(p *Piece, r topic.OffsetRange) bool {
 	return p.From >= r.From && p.End <= r.End && p.expiresMs > c.reader.nowMs
 }
 
 // read measures the beginning of a range. It drops errors: the code that delivers the records reports them, and a
 // corrupt record must not stop the publishers.
-func (c *count) read(r state.OffsetRange) (_ Piece, ok bool) {
+func (c *count) read(r topic.OffsetRange) (_ Piece, ok bool) {
 	if c.reader.BytesRead >= c.readsMax {
 		return Piece{}, false
 	}
@@ -83,7 +83,7 @@ func (c *count) keep(p Piece) {
 }
 
 // estimate counts a range without reading it: one job for each offset, and a lower bound for the bytes.
-func (c *count) estimate(r state.OffsetRange) {
+func (c *count) estimate(r topic.OffsetRange) {
 	c.total.Records += uint64(r.End - r.From)
 
 	// There may be very many ranges, so only the last one gets a size. It has the waiting jobs.

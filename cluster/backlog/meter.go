@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -54,7 +55,7 @@ func NewMeter(view func() *state.View, nowMs func() int64, log *storage.Log) *Me
 type partition struct {
 	deciding sync.Mutex // Held for a whole decision, which may read from the disk. It comes before mu.
 	// Guarded by deciding.
-	topic     *state.Topic
+	topic     *topicstate.Topic
 	measured  Size
 	pieces    []Piece
 	next      topic.Offset
@@ -93,13 +94,13 @@ type Refusal struct {
 }
 
 // HasLimit reports whether a topic is a queue with max_records or max_bytes.
-func HasLimit(t *state.Topic) bool {
+func HasLimit(t *topicstate.Topic) bool {
 	return t.Spec.Queue && (t.Spec.MaxRecords > 0 || t.Spec.MaxBytes > 0)
 }
 
 // Admit takes room for a batch of any size, if the partition is below its limits times factor. Otherwise it returns a
 // refusal. The caller must end the ticket.
-func (m *Meter) Admit(t *state.Topic, id topic.PartitionID, size Size, factor float64) (Ticket, *Refusal) {
+func (m *Meter) Admit(t *topicstate.Topic, id topic.PartitionID, size Size, factor float64) (Ticket, *Refusal) {
 	p := m.partition(id)
 	p.deciding.Lock()
 	defer p.deciding.Unlock()
@@ -109,7 +110,7 @@ func (m *Meter) Admit(t *state.Topic, id topic.PartitionID, size Size, factor fl
 }
 
 // refresh measures a partition again if that could change a decision. The caller holds p.deciding.
-func (m *Meter) refresh(p *partition, t *state.Topic, id topic.PartitionID, factor float64) {
+func (m *Meter) refresh(p *partition, t *topicstate.Topic, id topic.PartitionID, factor float64) {
 	view := m.view()
 	unmeasured := p.unmeasuredSize()
 	isFull := reached(t, p.measured.plus(unmeasured), factor) != ""
@@ -124,7 +125,7 @@ func (m *Meter) refresh(p *partition, t *state.Topic, id topic.PartitionID, fact
 }
 
 // take returns a ticket or a refusal. The caller holds p.deciding.
-func (p *partition) take(t *state.Topic, size Size, factor float64) (Ticket, *Refusal) {
+func (p *partition) take(t *topicstate.Topic, size Size, factor float64) (Ticket, *Refusal) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 
@@ -153,7 +154,7 @@ func (t Ticket) End(index uint64) {
 
 // FullPercent returns how much of a limit the fullest partition of a queue uses. It is 0 unless HasLimit is true, and
 // can exceed 100.
-func (m *Meter) FullPercent(t *state.Topic) (percent uint32) {
+func (m *Meter) FullPercent(t *topicstate.Topic) (percent uint32) {
 	if !HasLimit(t) {
 		return 0
 	}
@@ -193,7 +194,7 @@ func (m *Meter) partition(id topic.PartitionID) *partition {
 }
 
 // measure counts the backlog of a partition. The caller holds p.deciding.
-func (m *Meter) measure(p *partition, view *state.View, t *state.Topic, id topic.PartitionID, readsMax int) {
+func (m *Meter) measure(p *partition, view *state.View, t *topicstate.Topic, id topic.PartitionID, readsMax int) {
 	began := time.Now()
 	queue := view.Queue(t)
 	ranges := queue.Backlog(id)
@@ -256,14 +257,14 @@ func (p *partition) unmeasuredSize() Size {
 }
 
 // isStale reports whether the settings have changed, or enough time has passed for jobs to expire.
-func (p *partition) isStale(t *state.Topic) bool {
+func (p *partition) isStale(t *topicstate.Topic) bool {
 	return p.topic != t || time.Since(p.at) >= measureEvery && p.hasRested()
 }
 
 func (p *partition) hasRested() bool { return time.Since(p.at) >= measureTimeDivisor*p.took }
 
 // reached returns the setting whose value times factor a size has reached, or "".
-func reached(t *state.Topic, size Size, factor float64) string {
+func reached(t *topicstate.Topic, size Size, factor float64) string {
 	switch {
 	case t.Spec.MaxRecords > 0 && float64(size.Records) >= factor*float64(t.Spec.MaxRecords):
 		return "max_records"
@@ -273,7 +274,7 @@ func reached(t *state.Topic, size Size, factor float64) string {
 	return ""
 }
 
-func percentOf(t *state.Topic, size Size) uint32 {
+func percentOf(t *topicstate.Topic, size Size) uint32 {
 	var percent uint64
 	if t.Spec.MaxRecords > 0 {
 		percent = 100 * size.Records / t.Spec.MaxRecords

@@ -23,7 +23,7 @@ func (s Size) minus(other Size) Size { return Size{s.Records - other.Records, s.
 
 // Piece is the size of the jobs in a range of offsets.
 type Piece struct {
-	state.OffsetRange
+	topic.OffsetRange
 	Size
 
 	expiresMs int64 // the log time from which a counted job may have expired
@@ -56,14 +56,14 @@ type storedJob struct {
 
 // Measure returns the size of the first jobs in a range, as far as one read reaches. Records of aborted transactions
 // are no jobs. The error wraps storage.ErrTrimmed if the view and the log do not agree at the moment.
-func (j *Reader) Measure(r state.OffsetRange) (Piece, error) {
+func (j *Reader) Measure(r topic.OffsetRange) (Piece, error) {
 	if r.From >= j.next {
 		if err := j.read(r.From); err != nil {
 			return Piece{}, err
 		}
 	}
 
-	piece := Piece{OffsetRange: state.OffsetRange{From: r.From, End: min(j.next, r.End)}, expiresMs: math.MaxInt64}
+	piece := Piece{OffsetRange: topic.OffsetRange{From: r.From, End: min(j.next, r.End)}, expiresMs: math.MaxInt64}
 	for ; len(j.jobs) > 0 && j.jobs[0].at < piece.End; j.jobs = j.jobs[1:] {
 		if job := j.jobs[0]; job.at >= piece.From {
 			piece.Records++

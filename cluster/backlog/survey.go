@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 )
 
 const surveyEvery = time.Second
@@ -15,12 +15,12 @@ type survey struct {
 	running sync.Mutex // Held during a search. It comes before partition.deciding.
 	next    time.Time  // Guarded by running.
 
-	full atomic.Pointer[[]*state.Topic]
+	full atomic.Pointer[[]*topicstate.Topic]
 }
 
 // FullQueues returns the queues that have reached a limit. The list is read-only. It is up to a second old, or older if
 // there are so many queues that measuring them would take more than a tenth of the time.
-func (m *Meter) FullQueues() []*state.Topic {
+func (m *Meter) FullQueues() []*topicstate.Topic {
 	if m.survey.running.TryLock() {
 		m.repeatSurvey()
 		m.survey.running.Unlock()
@@ -39,8 +39,8 @@ func (m *Meter) repeatSurvey() {
 		return
 	}
 
-	var full []*state.Topic
-	m.view().Topics("", func(t *state.Topic) bool {
+	var full []*topicstate.Topic
+	m.view().Topics("", func(t *topicstate.Topic) bool {
 		if m.FullPercent(t) >= 100 {
 			full = append(full, t)
 		}

@@ -3,7 +3,7 @@ package backlog
 import (
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -24,7 +24,7 @@ type overflow struct {
 // AdmitWorker is Admit for a publisher that the queue needs in order to drain. It may fill the queue to twice the
 // limit. If something else has filled the queue beyond that, such as scheduled records, the publisher gets one limit of
 // room above those. Otherwise jobs that publish their next step could never finish.
-func (m *Meter) AdmitWorker(t *state.Topic, id topic.PartitionID, size Size) (Ticket, *Refusal) {
+func (m *Meter) AdmitWorker(t *topicstate.Topic, id topic.PartitionID, size Size) (Ticket, *Refusal) {
 	p := m.partition(id)
 	p.deciding.Lock()
 	defer p.deciding.Unlock()
@@ -45,7 +45,7 @@ func (m *Meter) AdmitWorker(t *state.Topic, id topic.PartitionID, size Size) (Ti
 }
 
 // fullness returns a size as a factor of the nearest limit.
-func fullness(t *state.Topic, size Size) (factor float64) {
+func fullness(t *topicstate.Topic, size Size) (factor float64) {
 	if t.Spec.MaxRecords > 0 {
 		factor = float64(size.Records) / float64(t.Spec.MaxRecords)
 	}

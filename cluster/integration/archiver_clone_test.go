@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -144,7 +144,7 @@ func TestAnyUnexplainedObjectStopsDeletions(t *testing.T) {
 			archive.Base{Index: 1, From: 1, Writer: 1}.Name(id),
 			archive.Log{First: 1 << 40, Last: 1 << 40, Writer: s.Writer()}.Name(id),
 			tier.Prefix(id) + "stray",
-			tier.Name(s.Partition("a").ID, state.TierObject{Cluster: id, At: 1, Writer: 1}),
+			tier.Name(s.Partition("a").ID, tierstate.TierObject{Cluster: id, At: 1, Writer: 1}),
 		} {
 			time.Sleep(time.Second)
 			s.Forge(name)

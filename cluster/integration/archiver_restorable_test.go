@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
@@ -321,7 +322,7 @@ func TestAStandbyWithoutTheArchiveIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := archivetest.StartSite(t, 3)
 		id := s.Followers()[0].ID
-		_, _, err := s.Leader().Replica.ProposeAndWait(t.Context(), state.Encode(&state.SetStandby{Node: id, Peer: id}))
+		_, _, err := s.Leader().Replica.ProposeAndWait(t.Context(), state.Encode(&memberstate.SetStandby{Node: id, Peer: id}))
 		s.Check(err)
 		s.Await("the loss of its vote", func(*protocol.ArchiveStatus) bool {
 			members := s.Leader().Replica.Members(t.Context()).Members

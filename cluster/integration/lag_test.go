@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -175,7 +176,7 @@ func TestWorkerAtALaggingFollowerWaitsOnceForABacklog(t *testing.T) {
 
 func TestStandbyKeepsItsClientsWhenItLags(t *testing.T) {
 	withLaggingCluster(t, func(t *testing.T, c *laggingCluster) {
-		demotion := state.Encode(&state.SetStandby{Node: c.follower, Peer: c.follower})
+		demotion := state.Encode(&memberstate.SetStandby{Node: c.follower, Peer: c.follower})
 		if _, _, err := c.Nodes[c.leader].Replica.ProposeAndWait(t.Context(), demotion); err != nil {
 			t.Fatal(err)
 		}

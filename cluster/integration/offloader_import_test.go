@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
@@ -22,9 +24,9 @@ const (
 
 // fillImport begins the import of a tiered topic, and appends all its records. They are a week old, and have this time
 // to live. It returns the hidden topic.
-func fillImport(s archivetest.TieredSite, name topic.Name, ttl time.Duration) *state.Topic {
+func fillImport(s archivetest.TieredSite, name topic.Name, ttl time.Duration) *topicstate.Topic {
 	id := s.Propose(state.Encode(&state.BeginImport{Name: name, Spec: archivetest.MoveSoon, By: "admin",
-		Ranges: []state.OffsetRange{{From: importLow, End: importEnd}}})).Incarnation
+		Ranges: []topic.OffsetRange{{From: importLow, End: importEnd}}})).Incarnation
 
 	meta := batch.Meta{Count: 1, TimeMs: time.Now().AddDate(0, 0, -7).UnixMilli(), MinTTLMs: uint64(ttl.Milliseconds())}
 	if ttl > 0 {
@@ -41,7 +43,7 @@ func fillImport(s archivetest.TieredSite, name topic.Name, ttl time.Duration) *s
 	return s.View().TopicByIncarnation(id)
 }
 
-func awaitImportMoved(s archivetest.TieredSite, hidden *state.Topic) {
+func awaitImportMoved(s archivetest.TieredSite, hidden *topicstate.Topic) {
 	s.Until("the imported records to move", func() bool { return s.View().Local(hidden.Partitions[0]) == importEnd })
 }
 
@@ -67,7 +69,7 @@ func TestImportedRecordsMoveBeforeTheEnd(t *testing.T) {
 		s.WantRecords("back", importLow, importEnd+1)
 
 		// Retention goes by the former append times, so only the new record stays.
-		s.Alter("back", state.Spec{MaxAge: time.Hour})
+		s.Alter("back", protocol.TopicSpec{MaxAge: time.Hour})
 		s.Until("the old records to go", func() bool { return s.Partition("back").Low == importEnd })
 		s.WantRecords("back", importEnd, importEnd+1)
 	})
@@ -87,7 +89,7 @@ func TestUnfinishedImportKeepsExpiredRecordsUntilItIsDropped(t *testing.T) {
 
 		s.AwaitArchived()
 		restored := s.Restore(false)
-		restored.Create("back", state.Spec{})
+		restored.Create("back", protocol.TopicSpec{})
 		restored.Stop("n1")
 
 		objects := s.Needed(s.View())

@@ -15,8 +15,10 @@ import (
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
@@ -78,7 +80,7 @@ func TestALeaderWithACopyOfTheBucketMovesNothing(t *testing.T) {
 		// What this node cannot read is no loss.
 		s.Check(os.Remove(filepath.Join(dir, s.NewestObject("b"))))
 		b := s.Partition("b")
-		err = s.Leader().Replica.ConfirmLoss(t.Context(), &b, state.OffsetRange{End: 20})
+		err = s.Leader().Replica.ConfirmLoss(t.Context(), &b, topic.OffsetRange{End: 20})
 		if !strings.Contains(fmt.Sprint(err), "only 1 of 3 voters") {
 			t.Errorf("the node with the copy confirms a loss with %v", err)
 		}
@@ -330,8 +332,8 @@ func TestForgedObjectsMakeNoSweepDeleteRecords(t *testing.T) {
 			s.Check(os.Remove(file))
 		}
 		s.Forge(archive.BasePrefix(id)+"-stray", archive.Base{Index: 1 << 40, From: 1 << 40}.Name(id),
-			tier.Name(0, state.TierObject{Cluster: id, At: 1}), tier.Name(a, state.TierObject{Cluster: id, At: 1}),
-			tier.Name(a+100, state.TierObject{Cluster: id}), tier.Name(a, state.TierObject{Cluster: "other"}))
+			tier.Name(0, tierstate.TierObject{Cluster: id, At: 1}), tier.Name(a, tierstate.TierObject{Cluster: id, At: 1}),
+			tier.Name(a+100, tierstate.TierObject{Cluster: id}), tier.Name(a, tierstate.TierObject{Cluster: "other"}))
 		s.AwaitCloneConflict()
 		s.Resume()
 		s.AwaitSwept()

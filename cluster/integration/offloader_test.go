@@ -18,6 +18,9 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -213,14 +216,14 @@ func TestRetentionCountsWhatIsReallyLocal(t *testing.T) {
 
 // transact publishes a record in a transaction, and returns a function that aborts it.
 func transact(s archivetest.TieredSite, name string) (abort func()) {
-	ref := state.TransactionRef{ID: "id", By: state.Certificate{Principal: "spiffe://test.example/client/orders"}}
-	begin := &state.InitTransactions{TransactionRef: ref, NewProducer: 7, TimeoutMs: 600_000}
-	ref.ProducerEpoch = s.Propose(state.Encode(begin)).Transaction.ProducerEpoch
-	s.Propose(state.AppendProduce(nil, &state.Produce{Oldest: true, Transaction: &ref, Adds: true,
-		Publish: state.Publish{Principal: ref.By.Principal, Producer: state.KafkaProducer(ref.Producer, true),
-			Batches: []state.PublishBatch{{Partition: s.Partition(name).ID, Epoch: uint64(ref.Epoch),
+	ref := txnstate.TransactionRef{ID: "id", By: certstate.Certificate{Principal: "spiffe://test.example/client/orders"}}
+	begin := &txnstate.InitTransactions{TransactionRef: ref, NewProducer: 7, TimeoutMs: 600_000}
+	ref.ProducerEpoch = txnstate.OutcomeOf(new(s.Propose(state.Encode(begin)))).Transaction.ProducerEpoch
+	s.Propose(state.AppendProduce(nil, &producerstate.Produce{Oldest: true, Transaction: &ref, Adds: true,
+		Publish: producerstate.Publish{Principal: ref.By.Principal, Producer: txnstate.KafkaProducer(ref.Producer, true),
+			Batches: []producerstate.PublishBatch{{Partition: s.Partition(name).ID, Epoch: uint64(ref.Epoch),
 				Info: batch.Info{Count: 1}, Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("aborted")})}}}}))
-	return func() { s.Propose(state.Encode(&state.EndTransaction{TransactionRef: ref, NewProducer: 8})) }
+	return func() { s.Propose(state.Encode(&txnstate.EndTransaction{TransactionRef: ref, NewProducer: 8})) }
 }
 
 // A round takes 64 MiB here.

@@ -23,9 +23,12 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -59,8 +62,8 @@ type archivedHistory struct {
 	base   archive.Base
 	logs   []string // one object for each entry
 
-	chains     map[uint64]state.Chain // after each entry from the base on
-	checkpoint []byte                 // the content of the base
+	chains     map[uint64]timeline.Chain // after each entry from the base on
+	checkpoint []byte                    // the content of the base
 
 	index   uint64 // an entry after the base and before the deletion of the topic
 	digest  string // of the node's own checkpoint at index
@@ -150,7 +153,7 @@ func (h *archivedHistory) putBase(t *testing.T) {
 
 	h.base.Index, h.base.From, h.base.TimeMs = export.Head().Index, view.Applied(), view.TimeMs()
 	h.base.Fingerprint = archive.FingerprintOf(view.Applied(), view.Chain())
-	h.chains = map[uint64]state.Chain{view.Applied(): view.Chain()}
+	h.chains = map[uint64]timeline.Chain{view.Applied(): view.Chain()}
 	h.checkpoint = must(io.ReadAll(export))
 	h.put(t, must(h.writer.Base(h.base, bytes.NewReader(h.checkpoint))))
 }
@@ -242,7 +245,7 @@ func TestRestoreFromTheArchive(t *testing.T) {
 		if r.LaterRevocations != 2 || r.RevocationsGap || len(r.PolicyChanges) != 1 {
 			t.Errorf("%+v", r)
 		}
-		if d := r.Descendant; d.Epoch <= state.FirstEpoch || !slices.Equal(d.Aborted, []string{"tx"}) ||
+		if d := r.Descendant; d.Epoch <= timeline.FirstEpoch || !slices.Equal(d.Aborted, []string{"tx"}) ||
 			d.Ends[1] != (recovery.PartitionEnd{Topic: "payments", End: 3}) {
 			t.Errorf("%+v", d)
 		}
@@ -324,8 +327,8 @@ func TestRestoreFromTheArchive(t *testing.T) {
 			var entries []archive.Entry
 			for i := first; i <= last; i++ {
 				entries = append(entries, archive.Entry{Index: i, Term: 1, Data: state.AppendCommand(
-					state.AppendEntryHeader(nil, h.base.TimeMs), state.Encode(&state.Revoke{Remove: true,
-						Entry: state.Revocation{Kind: state.RevokeSPKI, Value: h.stolen.Key()}}))})
+					state.AppendEntryHeader(nil, h.base.TimeMs), state.Encode(&certstate.Revoke{Remove: true,
+						Entry: certstate.Revocation{Kind: protocol.RevokeSPKI, Value: h.stolen.Key()}}))})
 			}
 			_, s, err := forger.Log(entries, h.base.TimeMs, h.chains[first-1])
 			return must(s, err)

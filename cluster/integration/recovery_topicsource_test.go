@@ -20,6 +20,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/segmentstate"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
@@ -115,8 +117,8 @@ func TestTopicIsReadFromTheArchive(t *testing.T) {
 
 	t.Run("up to the removing command, and past an open transaction", func(t *testing.T) {
 		payments, _ := beforeRemoval(t, h.reader, "orders").View.Topic("payments")
-		publish := state.AppendPublish(nil, &state.Publish{Producer: [16]byte{1}, Principal: "shop",
-			Batches: []state.PublishBatch{{Partition: payments.Partitions[0], Info: batch.Info{Count: 1},
+		publish := state.AppendPublish(nil, &producerstate.Publish{Producer: [16]byte{1}, Principal: "shop",
+			Batches: []producerstate.PublishBatch{{Partition: payments.Partitions[0], Info: batch.Info{Count: 1},
 				Records: batch.AppendRecord(nil, &batch.Record{Body: []byte("late")})}}})
 		refused := state.Encode(&state.DeleteTopic{Name: "payments", Incarnation: payments.Incarnation + 1})
 		create := state.Encode(&state.CreateTopic{Name: "payments", By: "shop"})
@@ -263,7 +265,7 @@ func (s *tieredSite) removeRecords(segment uint64, id topic.PartitionID, offsets
 
 	list := plan.Removals{{Partition: id, End: slices.Max(offsets) + 1, Offsets: runs.Runs()}}
 	merge := must(s.node.Log.PlanRemoval(segment, list, false))
-	s.propose(state.Encode((*state.Merge)(merge)))
+	s.propose(state.Encode((*segmentstate.Merge)(merge)))
 }
 
 func TestRecordsThatMergesRemovedDoNotReturn(t *testing.T) {
@@ -291,7 +293,7 @@ func TestRecordsThatMergesRemovedDoNotReturn(t *testing.T) {
 		// The state forgets the aborted record while the segment still has it.
 		resume := s.node.Log.PauseCompaction()
 		s.removeRecords(view.Segment(), id, 1, 5)
-		s.propose(state.Encode(&state.MarkClean{Aborted: true, Below: []state.Position{{Partition: id, Offset: 7}}}))
+		s.propose(state.Encode(&state.MarkClean{Aborted: true, Below: []topic.Position{{Partition: id, Offset: 7}}}))
 		file := s.snapshot()
 		resume()
 		if !bytes.Contains(file, []byte("aborted")) {

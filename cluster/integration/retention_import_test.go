@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/importstate"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -15,12 +17,12 @@ func TestIdleLeaderDropsAnAbandonedImport(t *testing.T) {
 
 	synctest.Test(t, func(t *testing.T) {
 		replica := brokertest.Start(t, brokertest.Options{Memory: true}).Replica
-		begin := state.Encode(&state.BeginImport{Name: "orders", Ranges: []state.OffsetRange{{End: 1}}, By: "admin"})
+		begin := state.Encode(&state.BeginImport{Name: "orders", Ranges: []topic.OffsetRange{{End: 1}}, By: "admin"})
 		if _, _, err := replica.ProposeAndWait(t.Context(), begin); err != nil {
 			t.Fatal(err)
 		}
 
-		time.Sleep(state.ImportIdleMax - time.Minute)
+		time.Sleep(importstate.ImportIdleMax - time.Minute)
 		if replica.View().Import("orders") == nil {
 			t.Fatal("the import is gone before a day has passed")
 		}

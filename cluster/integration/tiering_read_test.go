@@ -16,6 +16,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
@@ -453,7 +454,7 @@ func TestDeadLettersAreListedWhileEarlierOnesAreDeleted(t *testing.T) {
 
 		// The first dead letter is deleted while the listing waits for its download.
 		s.bucket.delay.Store(int64(time.Second))
-		trim := state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: s.partition("dead").ID, Low: 1}}})
+		trim := state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: s.partition("dead").ID, Low: 1}}})
 		purged := make(chan error, 1)
 		time.AfterFunc(100*time.Millisecond, func() {
 			_, _, err := s.Leader().Replica.ProposeAndWait(ctx, trim)

@@ -22,7 +22,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -174,7 +174,7 @@ func (s *tierSite) now() time.Time {
 	return time.UnixMilli(s.Leader().Replica.LogTimeMs())
 }
 
-func (s *tierSite) partition(name string) state.Partition {
+func (s *tierSite) partition(name string) topicstate.Partition {
 	t, _ := s.node.Replica.View().Topic(topic.Name(name))
 	p, _ := s.node.Replica.View().Partition(t.Partitions[0])
 	return p

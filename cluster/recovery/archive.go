@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -83,7 +84,7 @@ type replayer struct {
 	stream  *archive.Stream
 	later   *state.View // a state with the archive's newest revocations; nil if Index is the newest entry
 	machine *state.Machine
-	effects state.Effects
+	effects apply.Effects
 	lost    []storage.PartitionRange // records in the ignored segments of base
 	report  ArchiveReport
 }
@@ -350,7 +351,7 @@ func (r *archiveRestorer) store() (storage.Head, error) {
 func (r *archiveRestorer) extend(ctx context.Context, log *storage.Log) (err error) {
 	// Start from the newest sealed segment, which may be past the base if this restore continues another.
 	head, _ := log.Head()
-	if r.machine, err = cluster.RestoreState(state.Limits{}, log.Checkpoint(), head.Point.Index, head.Number); err != nil {
+	if r.machine, err = cluster.RestoreState(apply.Limits{}, log.Checkpoint(), head.Point.Index, head.Number); err != nil {
 		return err
 	}
 	if err := cluster.RestorePartitions(log, r.machine.View()); err != nil {

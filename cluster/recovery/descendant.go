@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 )
 
 // recoveryEntry returns the entry that begins a new cluster after a restore or a recovery. It holds the command c,
@@ -21,8 +23,8 @@ func recoveryEntry(view *state.View, c state.Recover) []byte {
 }
 
 // applyRecovery applies a recoveryEntry. It fails if the state machine rejects any of its commands.
-func applyRecovery(m *state.Machine, index uint64, entry []byte) (*state.Effects, error) {
-	var e state.Effects
+func applyRecovery(m *state.Machine, index uint64, entry []byte) (*apply.Effects, error) {
+	var e apply.Effects
 	if err := m.Apply(index, entry, &e); err != nil {
 		return nil, err
 	}
@@ -36,7 +38,7 @@ func applyRecovery(m *state.Machine, index uint64, entry []byte) (*state.Effects
 
 // Descendant says where a new cluster continues the old one.
 type Descendant struct {
-	Epoch   state.Epoch    `json:"epoch"`
+	Epoch   timeline.Epoch `json:"epoch"`
 	Time    time.Time      `json:"time"`    // log time of the last entry taken over from the old cluster
 	Ends    []PartitionEnd `json:"ends"`    // sorted by topic and partition
 	Aborted []string       `json:"aborted"` // transactional ids whose transaction was open

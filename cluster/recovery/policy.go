@@ -6,7 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage/keyring"
@@ -25,7 +25,7 @@ func ResetPolicy(path, node string, keys *keyring.Ring, document []byte) error {
 
 // ResetRevocations is like ResetPolicy, for the revocation list.
 func ResetRevocations(path, node string, r *datadir.RevocationReset) error {
-	if _, err := state.RevocationOf(&r.Revoke); err != nil && r.Revoke != (protocol.Revocation{}) {
+	if _, err := certstate.RevocationOf(&r.Revoke); err != nil && r.Revoke != (protocol.Revocation{}) {
 		return err
 	}
 	if err := identity.CheckRevocable(r.Revoke.Identity, r.Revoke.Issuer); err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
@@ -35,7 +36,7 @@ import (
 type RecoverOptions struct {
 	SegmentBytes int64  // the same value as in the node's configuration
 	GuardBytes   uint64 // the same value as in the node's configuration
-	MinEpoch     state.Epoch
+	MinEpoch     timeline.Epoch
 	Logger       *slog.Logger
 
 	// OnFatal should end the process. It is called if the disk fails while raft runs, because raft panics if it cannot

@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/internal/durable"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -44,7 +45,7 @@ type RestoreOptions struct {
 	Keys   *keyring.Ring // the current key encrypts the folder; nil = no encryption
 	Logger *slog.Logger
 
-	MinEpoch state.Epoch
+	MinEpoch timeline.Epoch
 }
 
 // RestoreReport says what was restored.

@@ -7,7 +7,9 @@ import (
 	"io"
 	"iter"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/checkpoint"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/snapshot"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -62,8 +64,8 @@ func VerifySnapshot(ctx context.Context, in io.Reader) (*SnapshotReport, error) 
 
 // restoreState makes a state machine from a snapshot, and compares it with the head of the snapshot.
 func restoreState(h *snapshot.Head, chunks iter.Seq2[[]byte, error]) (*state.Machine, error) {
-	m, err := state.Restore(state.Limits{}, chunks)
-	if errors.Is(err, state.ErrCheckpoint) && !errors.Is(err, format.ErrPrerelease) {
+	m, err := state.Restore(apply.Limits{}, chunks)
+	if errors.Is(err, checkpoint.ErrDamaged) && !errors.Is(err, format.ErrPrerelease) {
 		return nil, fmt.Errorf("%w: %w", snapshot.ErrCorrupt, err)
 	}
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/keyring"
@@ -158,10 +159,10 @@ func (s *Survivor) check(ctx context.Context, report func(storage.SegmentStatus)
 func (s *Survivor) restore() (err error) {
 	h := &s.head
 	if _, has := s.sealed(); !has {
-		s.machine = state.New(state.Limits{})
+		s.machine = state.New(apply.Limits{})
 		return nil
 	}
-	if s.machine, err = cluster.RestoreState(state.Limits{}, storage.ReadCheckpoint(s.dir.Store(), s.keys),
+	if s.machine, err = cluster.RestoreState(apply.Limits{}, storage.ReadCheckpoint(s.dir.Store(), s.keys),
 		h.Point.Index, h.Number); err != nil {
 		return err
 	}
@@ -262,7 +263,7 @@ func (s *Survivor) apply(l *raft.Log) (err error) {
 		s.servers = c.Servers
 		return err
 	case raft.LogCommand:
-		var e state.Effects
+		var e apply.Effects
 		if state.IsRecovery(l.Data) {
 			// Note whether the node was a standby before this entry makes it a voter.
 			s.Report.Standby = s.machine.View().IsStandby(s.Report.Node)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -197,7 +198,7 @@ func (a *TopicArchive) openBase(ctx context.Context, at moment) (_ *replayer, er
 
 // replay applies the log up to a moment, and returns the chain after the whole entry of that moment.
 func (a *TopicArchive) replay(ctx context.Context, r *replayer, at moment,
-	afterEntry func(*raft.Log) error) (state.Chain, error) {
+	afterEntry func(*raft.Log) error) (timeline.Chain, error) {
 	_, err := r.replay(ctx, afterEntry)
 	if err != nil || at.removal == 0 {
 		return r.machine.View().Chain(), err

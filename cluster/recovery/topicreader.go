@@ -8,6 +8,7 @@ import (
 	"iter"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/snapshot"
@@ -34,7 +35,7 @@ type topicReader struct {
 
 // partitionReader is the progress of a topicReader in one partition.
 type partitionReader struct {
-	*state.Partition
+	*topicstate.Partition
 	at      topic.Offset // the first offset that the remover has not got yet
 	remover *batch.Remover
 	skipped error // why a segment that may have that offset could not be opened
@@ -203,7 +204,7 @@ func (r *topicReader) wantsSegment(description []byte) (wanted bool, _ error) {
 
 		wanted = true
 		p := r.partitions[extent.Partition]
-		mayHaveAborted := p.ForgottenMerges == state.MergesUndone || !known && p.ForgottenMerges > segment.Generation
+		mayHaveAborted := p.ForgottenMerges == topicstate.MergesUndone || !known && p.ForgottenMerges > segment.Generation
 		if mayHaveAborted && max(p.at, extent.Base) < p.ForgottenBelow {
 			return true, fmt.Errorf("topic %s, partition %d: %w: segment %s may have aborted records that cannot be told "+
 				"from committed ones; restore from another time, or from another snapshot",

@@ -9,6 +9,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/snapshot"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -36,11 +39,11 @@ func IsDamage(err error) bool {
 // records from where they are. It never writes to the bucket, and needs no Close.
 type TopicSource struct {
 	View       *state.View
-	Topic      *state.Topic
-	Partitions []state.Partition // in the order of their numbers
+	Topic      *topicstate.Topic
+	Partitions []topicstate.Partition // in the order of their numbers
 
-	Index uint64      // the last entry; before a removal, View has only a part of it
-	Chain state.Chain // the chain after that whole entry
+	Index uint64         // the last entry; before a removal, View has only a part of it
+	Chain timeline.Chain // the chain after that whole entry
 
 	OpenTransactions int // how many had records in the topic, which Read leaves out
 
@@ -113,11 +116,11 @@ func (s *TopicSource) findTopic(name topic.Name) error {
 	s.open = map[openWriter]topic.Offset{}
 	for _, transaction := range s.View.OpenTransactions("") {
 		before := len(s.open)
-		producer := state.KafkaProducer(transaction.Producer, true)
+		producer := txnstate.KafkaProducer(transaction.Producer, true)
 
 		for first := range transaction.Partitions() {
 			p, _ := s.View.Partition(first.Partition)
-			if p.Incarnation == t.Incarnation && first.Offset != state.NoRecords {
+			if p.Incarnation == t.Incarnation && first.Offset != txnstate.NoRecords {
 				s.open[openWriter{p.ID, producer, transaction.Owner.Principal}] = first.Offset
 			}
 		}

@@ -8,6 +8,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -16,9 +18,10 @@ import (
 // atomicOf is an atomic publish of one record per partition; expect may be shorter.
 func atomicOf(producer byte, sequence uint64, parts []topic.PartitionID, expect ...topic.Offset) []byte {
 	records, info := blob(1, "body")
-	c := state.Publish{Atomic: true, Producer: [16]byte{producer}, Principal: "p", SPKI: [32]byte{7}, PolicyVersion: 3}
+	c := producerstate.Publish{Atomic: true, Producer: [16]byte{producer}, Principal: "p", SPKI: [32]byte{7},
+		PolicyVersion: 3}
 	for i, id := range parts {
-		p := state.PublishBatch{Partition: id, Sequence: sequence, Info: info, Records: records}
+		p := producerstate.PublishBatch{Partition: id, Sequence: sequence, Info: info, Records: records}
 		if i < len(expect) {
 			p.Expects, p.Expect = true, expect[i]
 		}
@@ -27,7 +30,7 @@ func atomicOf(producer byte, sequence uint64, parts []topic.PartitionID, expect 
 	return state.AppendPublish(nil, &c)
 }
 
-func offsetsOf(r state.Result) (offsets []topic.Offset) {
+func offsetsOf(r apply.Result) (offsets []topic.Offset) {
 	for _, b := range r.Batches {
 		offsets = append(offsets, b.Offset)
 	}
@@ -37,45 +40,45 @@ func offsetsOf(r state.Result) (offsets []topic.Offset) {
 // TestAtomic: all parts are stored by one entry, or none; a repeat gets the first answer; an offset that is expected
 // must be the next one.
 func TestAtomic(t *testing.T) {
-	l := newLog(t, state.Limits{})
+	l := newLog(t, apply.Limits{})
 	a, b := l.create("a", 1)[0], l.create("b", 2)[1]
 	l.apply(publish(a, "p", 9, 0, 0, 5))
 	both := []topic.PartitionID{a, b}
 	for _, c := range []struct {
 		name    string
 		cmd     []byte
-		status  state.Status
+		status  apply.Status
 		offsets []topic.Offset
 		text    string
 	}{
-		{"new", atomicOf(1, 0, both), state.StatusOK, []topic.Offset{5, 0}, ""},
-		{"again", atomicOf(1, 0, both), state.StatusDuplicate, []topic.Offset{5, 0}, ""},
-		{"again, with offsets that were", atomicOf(1, 0, both, 5, 0), state.StatusDuplicate, []topic.Offset{5, 0}, ""},
-		{"half of it is new", atomicOf(1, 0, []topic.PartitionID{a, b - 1}), state.StatusSequence, nil, "1 of 2 batches"},
-		{"a gap in one part", atomicOf(1, 2, both), state.StatusSequence, nil, "neither the next"},
-		{"where both go on", atomicOf(1, 1, both, 6, 1), state.StatusOK, []topic.Offset{6, 1}, ""},
-		{"behind the end", atomicOf(1, 2, both, 7, 3), state.StatusConflict, nil,
+		{"new", atomicOf(1, 0, both), apply.StatusOK, []topic.Offset{5, 0}, ""},
+		{"again", atomicOf(1, 0, both), apply.StatusDuplicate, []topic.Offset{5, 0}, ""},
+		{"again, with offsets that were", atomicOf(1, 0, both, 5, 0), apply.StatusDuplicate, []topic.Offset{5, 0}, ""},
+		{"half of it is new", atomicOf(1, 0, []topic.PartitionID{a, b - 1}), apply.StatusSequence, nil, "1 of 2 batches"},
+		{"a gap in one part", atomicOf(1, 2, both), apply.StatusSequence, nil, "neither the next"},
+		{"where both go on", atomicOf(1, 1, both, 6, 1), apply.StatusOK, []topic.Offset{6, 1}, ""},
+		{"behind the end", atomicOf(1, 2, both, 7, 3), apply.StatusConflict, nil,
 			"partition 1 of topic b continues at offset 2, not at 3"},
-		{"before the end", atomicOf(1, 2, both, 6), state.StatusConflict, nil, "continues at offset 7, not at 6"},
-		{"the refusals used no number", atomicOf(1, 2, both, 7, 2), state.StatusOK, []topic.Offset{7, 2}, ""},
-		{"a partition twice", atomicOf(2, 0, []topic.PartitionID{a, a}), state.StatusInvalid, nil, "two batches"},
-		{"a partition that is not there", atomicOf(2, 0, []topic.PartitionID{a, 99}), state.StatusNotFound, nil, ""},
+		{"before the end", atomicOf(1, 2, both, 6), apply.StatusConflict, nil, "continues at offset 7, not at 6"},
+		{"the refusals used no number", atomicOf(1, 2, both, 7, 2), apply.StatusOK, []topic.Offset{7, 2}, ""},
+		{"a partition twice", atomicOf(2, 0, []topic.PartitionID{a, a}), apply.StatusInvalid, nil, "two batches"},
+		{"a partition that is not there", atomicOf(2, 0, []topic.PartitionID{a, 99}), apply.StatusNotFound, nil, ""},
 	} {
 		r := l.apply(c.cmd)[0]
 		if r.Status != c.status || !slices.Equal(offsetsOf(r), c.offsets) || !strings.Contains(r.Text, c.text) {
 			t.Errorf("%s: %+v", c.name, r)
 		}
-		if stored := len(l.e.Appends); stored != 0 && c.status != state.StatusOK || stored != 2 &&
-			c.status == state.StatusOK {
+		if stored := len(l.e.Appends); stored != 0 && c.status != apply.StatusOK || stored != 2 &&
+			c.status == apply.StatusOK {
 			t.Errorf("%s: %d batches stored", c.name, stored)
 		}
 	}
 
-	if r := l.apply(atomicOf(1, 3, both, 7, 3))[0]; r.Status != state.StatusConflict || r.FailedBatch != 0 ||
+	if r := l.apply(atomicOf(1, 3, both, 7, 3))[0]; r.Status != apply.StatusConflict || r.FailedBatch != 0 ||
 		r.Offset != 8 {
 		t.Errorf("the first part is behind: %+v", r)
 	}
-	if r := l.apply(atomicOf(1, 3, both, 8, 4))[0]; r.Status != state.StatusConflict || r.FailedBatch != 1 ||
+	if r := l.apply(atomicOf(1, 3, both, 8, 4))[0]; r.Status != apply.StatusConflict || r.FailedBatch != 1 ||
 		r.Offset != 3 {
 		t.Errorf("the second part is behind: %+v", r)
 	}
@@ -83,10 +86,10 @@ func TestAtomic(t *testing.T) {
 
 // TestOverhead: the promised upper bound holds for the largest values.
 func TestOverhead(t *testing.T) {
-	most := state.PublishBatch{Epoch: 1<<64 - 1, Acked: 1<<64 - 1, Expects: true, Expect: 1<<63 - 1,
+	most := producerstate.PublishBatch{Epoch: 1<<64 - 1, Acked: 1<<64 - 1, Expects: true, Expect: 1<<63 - 1,
 		Partition: 1<<64 - 1, Incarnation: 1<<64 - 1, Sequence: 1<<64 - 1,
 		Info: batch.Info{Count: 1<<32 - 1, Flags: 255, MinTTLMs: 1<<64 - 1}, Records: make([]byte, 70_000)}
-	c := state.Publish{Atomic: true, Principal: strings.Repeat("x", 2_048), PolicyVersion: 1<<64 - 1}
+	c := producerstate.Publish{Atomic: true, Principal: strings.Repeat("x", 2_048), PolicyVersion: 1<<64 - 1}
 	for range protocol.AtomicBatchesMax {
 		c.Batches = append(c.Batches, most)
 	}
@@ -115,7 +118,7 @@ func (r *modelRun) publishAtomic(rt *rapid.T) {
 		}
 	}
 
-	c := state.Publish{Atomic: true, Producer: [16]byte{who.id}, Principal: who.principal}
+	c := producerstate.Publish{Atomic: true, Producer: [16]byte{who.id}, Principal: who.principal}
 	fresh := rapid.IntRange(1, 2).Draw(rt, "count")
 	back := rapid.SampledFrom([]int{0, 0, 1, 1, 2}).Draw(rt, "back")
 	for _, p := range parts {
@@ -130,7 +133,7 @@ func (r *modelRun) publishAtomic(rt *rapid.T) {
 		}
 
 		records, info := blob(count, "b")
-		part := state.PublishBatch{Partition: p.id, Sequence: seq, Info: info, Records: records}
+		part := producerstate.PublishBatch{Partition: p.id, Sequence: seq, Info: info, Records: records}
 		if rapid.IntRange(0, 2).Draw(rt, "expects") == 0 {
 			part.Expects = true
 			part.Expect = p.next + topic.Offset(rapid.SampledFrom([]int{0, 0, 0, 1}).Draw(rt, "off"))
@@ -143,7 +146,7 @@ func (r *modelRun) publishAtomic(rt *rapid.T) {
 	if res.Status != status || !slices.Equal(offsetsOf(res), offsets) {
 		rt.Fatalf("atomic publish: %+v, model %v %v", res, status, offsets)
 	}
-	if stored := len(r.e.Appends); status == state.StatusOK && stored != len(parts) || status != state.StatusOK &&
+	if stored := len(r.e.Appends); status == apply.StatusOK && stored != len(parts) || status != apply.StatusOK &&
 		stored != 0 {
 		rt.Fatalf("%v: %d of %d parts stored", status, stored, len(parts))
 	}
@@ -151,12 +154,12 @@ func (r *modelRun) publishAtomic(rt *rapid.T) {
 }
 
 // atomic decides on every part, and then does all or nothing.
-func (m *model) atomic(parts []*modelPart, who modelWho, c *state.Publish,
-	ms int64) (status state.Status, offsets []topic.Offset) {
+func (m *model) atomic(parts []*modelPart, who modelWho, c *producerstate.Publish,
+	ms int64) (status apply.Status, offsets []topic.Offset) {
 	for i, p := range parts {
 		switch s, b := m.decideBatch(p, who, 0, c.Batches[i].Sequence, c.Batches[i].Info.Count); s {
-		case state.StatusOK:
-		case state.StatusDuplicate:
+		case apply.StatusOK:
+		case apply.StatusDuplicate:
 			offsets = append(offsets, b.offset)
 		default:
 			return s, nil
@@ -167,19 +170,19 @@ func (m *model) atomic(parts []*modelPart, who modelWho, c *state.Publish,
 	case 0:
 	case len(parts):
 		m.touch(who, ms)
-		return state.StatusDuplicate, offsets
+		return apply.StatusDuplicate, offsets
 	default:
-		return state.StatusSequence, nil
+		return apply.StatusSequence, nil
 	}
 
 	for i, p := range parts {
 		if b := &c.Batches[i]; b.Expects && b.Expect != p.next {
-			return state.StatusConflict, nil
+			return apply.StatusConflict, nil
 		}
 	}
 
 	for i, p := range parts {
 		offsets = append(offsets, m.append(p, who, 0, c.Batches[i].Sequence, c.Batches[i].Info.Count, ms).offset)
 	}
-	return state.StatusOK, offsets
+	return apply.StatusOK, offsets
 }

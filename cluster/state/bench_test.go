@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -33,9 +35,9 @@ func (p *publisher) next(k int) []byte {
 	p.entry = state.AppendEntryHeader(p.entry[:0], 1_000)
 	for i := range k {
 		part := p.parts[i%len(p.parts)]
-		p.cmd = state.AppendPublish(p.cmd[:0], &state.Publish{Producer: [16]byte{1},
+		p.cmd = state.AppendPublish(p.cmd[:0], &producerstate.Publish{Producer: [16]byte{1},
 			Principal: "spiffe://example.org/client/orders", PolicyVersion: 1,
-			Batches: []state.PublishBatch{{Partition: part, Sequence: p.seq[part], Info: p.info,
+			Batches: []producerstate.PublishBatch{{Partition: part, Sequence: p.seq[part], Info: p.info,
 				Records: p.records}}})
 		p.seq[part] += uint64(p.info.Count)
 		p.entry = state.AppendCommand(p.entry, p.cmd)
@@ -58,7 +60,7 @@ func BenchmarkApply(b *testing.B) {
 		{"1000x256B/over=100", 100, 1000, 1, 256},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			l := newLog(b, state.Limits{})
+			l := newLog(b, apply.Limits{})
 			var parts []topic.PartitionID
 			for i := range c.topics {
 				parts = append(parts, l.create(fmt.Sprintf("t%d", i), 1)...)

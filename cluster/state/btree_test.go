@@ -10,12 +10,16 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // TestViewsOfManyTopics: while thousands of topics come, get records and go, every view stays as it was.
 func TestViewsOfManyTopics(t *testing.T) {
-	l, random := newLog(t, state.Limits{}), rand.New(rand.NewPCG(1, 2))
+	l, random := newLog(t, apply.Limits{}), rand.New(rand.NewPCG(1, 2))
 	ends := map[topic.Name]topic.Offset{}
 	views := map[*state.View]map[topic.Name]topic.Offset{}
 	for _, deleted := range []int{0, 0, 30, 10, 97, 0, 50, 100, 0} { // percent
@@ -72,7 +76,7 @@ func wantTopics(t *testing.T, v *state.View, ends map[topic.Name]topic.Offset) {
 	var names []topic.Name
 	for from, more := "", true; more; { // in pages
 		more = false
-		v.Topics(from, func(known *state.Topic) bool {
+		v.Topics(from, func(known *topicstate.Topic) bool {
 			names = append(names, known.Name)
 			from = string(known.Name)
 			more = true
@@ -88,7 +92,7 @@ func wantTopics(t *testing.T, v *state.View, ends map[topic.Name]topic.Offset) {
 
 // TestEveryTreeOfAViewIsFrozen: a tree that View.freeze forgets would change under its readers.
 func TestEveryTreeOfAViewIsFrozen(t *testing.T) {
-	l, trees := newLog(t, state.Limits{}), 0
+	l, trees := newLog(t, apply.Limits{}), 0
 	l.create("t", 1)
 
 	var visit func(name string, value reflect.Value)
@@ -114,11 +118,11 @@ func TestEveryTreeOfAViewIsFrozen(t *testing.T) {
 
 // TestPreviewsDoNotChangeEachOther: a preview of a preview leaves the first as it was.
 func TestPreviewsDoNotChangeEachOther(t *testing.T) {
-	views := []*state.View{state.New(state.Limits{}).View()}
+	views := []*state.View{state.New(apply.Limits{}).View()}
 	for i := range 3 {
-		revoke := &state.Revoke{Entry: state.Revocation{Kind: state.RevokeIdentity, Value: fmt.Sprint("id", i)}}
+		revoke := &certstate.Revoke{Entry: certstate.Revocation{Kind: protocol.RevokeIdentity, Value: fmt.Sprint("id", i)}}
 		entry := state.AppendCommand(state.AppendEntryHeader(nil, 1), state.Encode(revoke))
-		views = append(views, views[i].PreviewRevocations(state.Limits{}, entry))
+		views = append(views, views[i].PreviewRevocations(apply.Limits{}, entry))
 	}
 	for want, v := range views {
 		if got := v.Revocations(); len(got) != want {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 )
 
 // HasChanges reports whether an entry has an administrative change.
@@ -81,7 +83,7 @@ func (c *CreateTopics) describe() *DescribedChange {
 	return changeOf(strings.Trim(fmt.Sprint(c.Names), "[]"), c.By)
 }
 
-func (c *Revoke) describe() *DescribedChange {
+func describeRevoke(c *certstate.Revoke) *DescribedChange {
 	d := changeOf(c.Entry.Value, c.By)
 	if c.Remove {
 		d.Action = "take back a revocation"
@@ -89,8 +91,8 @@ func (c *Revoke) describe() *DescribedChange {
 	return d
 }
 
-func (c *IssueCertificate) describe() *DescribedChange {
-	if c.Previous != (Certificate{}) {
+func describeIssue(c *certstate.IssueCertificate) *DescribedChange {
+	if c.Previous != (certstate.Certificate{}) {
 		return nil // A renewal is routine.
 	}
 	return changeOf(c.Certificate.Principal, "")

@@ -9,7 +9,12 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/checkpoint"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -40,7 +45,7 @@ func TestCheckpoint(t *testing.T) {
 	for seed := range uint64(suite.Pick(4, 12, 400)) {
 		r := newRandomLog(seed)
 		m := state.New(crowded)
-		apply := func(i uint64, e *state.Effects, on ...*state.Machine) {
+		run := func(i uint64, e *apply.Effects, on ...*state.Machine) {
 			entry := r.entry(m.View())
 			for _, m := range append(on, m) {
 				e.Reset()
@@ -50,10 +55,10 @@ func TestCheckpoint(t *testing.T) {
 			}
 		}
 
-		var e state.Effects
+		var e apply.Effects
 		at := 1 + r.Uint64N(1500)
 		for i := range at {
-			apply(i+1, &e)
+			run(i+1, &e)
 		}
 
 		digest := m.Digest()
@@ -75,7 +80,7 @@ func TestCheckpoint(t *testing.T) {
 		var encoding sync.WaitGroup
 		encoding.Go(func() { late = encoded(c) })
 		for i := range uint64(500) {
-			var other state.Effects
+			var other apply.Effects
 			entry := r.entry(m.View())
 			e.Reset()
 			if err := errors.Join(m.Apply(at+1+i, entry, &e), restored.Apply(at+1+i, entry, &other)); err != nil {
@@ -96,6 +101,22 @@ func TestCheckpoint(t *testing.T) {
 
 		checkDeadPartitions(t, m.View())
 		checkDeadPartitions(t, restored.View())
+		checkOriginalPartitions(t, m)
+	}
+}
+
+// checkOriginalPartitions compares the index that a machine has kept with the one that Restore builds from all cursors.
+func checkOriginalPartitions(t *testing.T, m *state.Machine) {
+	restored, err := state.Restore(crowded, from(encoded(m.Checkpoint())))
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	for g := range m.View().Groups("") {
+		want := slices.Collect(restored.View().OriginalPartitions(g.ID))
+		if got := slices.Collect(m.View().OriginalPartitions(g.ID)); !slices.Equal(got, want) {
+			t.Fatalf("group %s lists dead letters in the partitions %v; want %v", g.Name, got, want)
+		}
 	}
 }
 
@@ -103,7 +124,7 @@ func TestCheckpoint(t *testing.T) {
 func checkDeadPartitions(t interface{ Fatalf(string, ...any) }, view *state.View) {
 	for g := range view.Groups("") {
 		var want []topic.PartitionID
-		view.Topics("", func(one *state.Topic) bool {
+		view.Topics("", func(one *topicstate.Topic) bool {
 			for _, id := range one.Partitions {
 				if c, _ := view.Cursor(g.ID, id); c.Dead > 0 || c.ParkedCount() > 0 {
 					want = append(want, id)
@@ -116,9 +137,6 @@ func checkDeadPartitions(t interface{ Fatalf(string, ...any) }, view *state.View
 		if got := slices.Collect(view.DeadPartitions(g.ID)); !slices.Equal(got, want) {
 			t.Fatalf("group %s has dead records in the partitions %v; want %v", g.Name, got, want)
 		}
-		if got, want := state.PartitionsWithOriginals(view, g.ID); !slices.Equal(got, want) {
-			t.Fatalf("group %s lists dead letters in the partitions %v; want %v", g.Name, got, want)
-		}
 	}
 }
 
@@ -128,10 +146,10 @@ func TestCheckpointKeepsRetiredDisks(t *testing.T) {
 	disk := func(i int) string { return string(bytes.Repeat([]byte{'a' + byte(i)}, topic.NodeBytesMax)) }
 	entry := state.AppendEntryHeader(nil, 1)
 	for i := range 10 {
-		entry = state.AppendCommand(entry, state.Encode(&state.ReplaceMember{Node: "n1", Disk: disk(i)}))
+		entry = state.AppendCommand(entry, state.Encode(&memberstate.ReplaceMember{Node: "n1", Disk: disk(i)}))
 	}
 
-	if err := m.Apply(1, entry, &state.Effects{}); err != nil {
+	if err := m.Apply(1, entry, &apply.Effects{}); err != nil {
 		t.Fatal(err)
 	}
 
@@ -152,7 +170,7 @@ func TestCheckpointKeepsRetiredDisks(t *testing.T) {
 func TestRestoreForgetsTheNodes(t *testing.T) {
 	r := newRandomLog(7)
 	m := state.New(crowded)
-	var e state.Effects
+	var e apply.Effects
 	for i := range uint64(800) {
 		e.Reset()
 		if err := m.Apply(i+1, r.entry(m.View()), &e); err != nil {
@@ -163,17 +181,17 @@ func TestRestoreForgetsTheNodes(t *testing.T) {
 	extra := state.AppendEntryHeader(nil, m.View().TimeMs())
 	extra = state.AppendCommand(extra, state.Encode(&state.Init{ClusterID: "old"}))
 	extra = state.AppendCommand(extra,
-		state.Encode(&state.SetMember{Member: state.Member{Node: "n1", Disk: "d1"}}))
-	extra = state.AppendCommand(extra, state.Encode(&state.RemoveMember{Node: "n9"}))
+		state.Encode(&memberstate.SetMember{Member: memberstate.Member{Node: "n1", Disk: "d1"}}))
+	extra = state.AppendCommand(extra, state.Encode(&memberstate.RemoveMember{Node: "n9"}))
 	extra = state.AppendCommand(extra,
-		state.Encode(&state.SetEncryptionKey{Node: "n1", Key: state.EncryptionKey{1}}))
+		state.Encode(&memberstate.SetEncryptionKey{Node: "n1", Key: memberstate.EncryptionKey{1}}))
 	number := m.View().TicketNumber() + 1
 
 	for ; number <= m.View().TicketNumber()+2; number++ { // whether or not the removal took a number
 		extra = state.AppendCommand(extra,
 			state.Encode(
-				&state.SetTicketKey{Number: number,
-					Copies: []state.TicketCopy{{Node: "n1", To: state.EncryptionKey{1}, Ciphertext: []byte("s")}}}))
+				&memberstate.SetTicketKey{Number: number,
+					Copies: []memberstate.TicketCopy{{Node: "n1", To: memberstate.EncryptionKey{1}, Ciphertext: []byte("s")}}}))
 	}
 
 	if err := m.Apply(801, extra, &e); err != nil || len(m.View().Members()) < 2 || len(m.View().TicketKeys()) == 0 {
@@ -202,14 +220,14 @@ func TestRestoreForgetsTheNodes(t *testing.T) {
 
 // TestRotateOnce: an entry ends one segment, however many commands ask.
 func TestRotateOnce(t *testing.T) {
-	m := state.New(state.Limits{})
-	var e state.Effects
+	m := state.New(apply.Limits{})
+	var e apply.Effects
 	rotate := func(n uint64) []byte { return state.Encode(&state.RotateSegment{Segment: n}) }
 	if err := m.Apply(1, entryOf(rotate(1), rotate(1), rotate(2), rotate(7)), &e); err != nil {
 		t.Fatal(err)
 	}
 
-	for i, want := range []state.Status{state.StatusOK, state.StatusOK, state.StatusConflict, state.StatusConflict} {
+	for i, want := range []apply.Status{apply.StatusOK, apply.StatusOK, apply.StatusConflict, apply.StatusConflict} {
 		if e.Results[i].Status != want {
 			t.Errorf("command %d: %+v, want %v", i, e.Results[i], want)
 		}
@@ -229,7 +247,7 @@ func TestRotateOnce(t *testing.T) {
 func someCheckpoint(t testing.TB) [][]byte {
 	r := newRandomLog(9)
 	m := state.New(crowded)
-	var e state.Effects
+	var e apply.Effects
 	for i := range uint64(700) {
 		if err := m.Apply(i+1, r.entry(m.View()), &e); err != nil {
 			t.Fatal(err)
@@ -246,7 +264,7 @@ func TestRestoreRefuses(t *testing.T) {
 	refused := func(name string, list [][]byte) {
 		t.Helper()
 		_, err := state.Restore(crowded, from(list))
-		if !errors.Is(err, state.ErrCheckpoint) && !errors.Is(err, state.ErrVersion) &&
+		if !errors.Is(err, checkpoint.ErrDamaged) && !errors.Is(err, state.ErrVersion) &&
 			!errors.Is(err, state.ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -319,11 +337,11 @@ func FuzzRestore(f *testing.F) {
 
 // crowdedMachine has the given number of topics of one partition, each written to by its own producers.
 func crowdedMachine(tb testing.TB, topics, producersEach int) *state.Machine {
-	m := state.New(state.Limits{})
-	var e state.Effects
+	m := state.New(apply.Limits{})
+	var e apply.Effects
 	records, info := blob(1, "x")
 	index := uint64(0)
-	apply := func(cmds ...[]byte) {
+	run := func(cmds ...[]byte) {
 		index++
 		e.Reset()
 		if err := m.Apply(index, entryOf(cmds...), &e); err != nil {
@@ -338,11 +356,11 @@ func crowdedMachine(tb testing.TB, topics, producersEach int) *state.Machine {
 	}
 
 	for i := range topics {
-		apply(state.Encode(
+		run(state.Encode(
 			&state.CreateTopic{Name: topic.Name(fmt.Sprintf("topic.number.%d", i)),
 				By: fmt.Sprintf("spiffe://example.org/client/maker%d", i%4)}))
 		for p := range producersEach {
-			apply(publishOne(topic.PartitionID(i+1), i*producersEach+p, records, info))
+			run(publishOne(topic.PartitionID(i+1), i*producersEach+p, records, info))
 		}
 	}
 
@@ -351,9 +369,9 @@ func crowdedMachine(tb testing.TB, topics, producersEach int) *state.Machine {
 
 func publishOne(part topic.PartitionID, producer int, records []byte, info batch.Info) []byte {
 	return state.AppendPublish(nil,
-		&state.Publish{Producer: [16]byte{byte(producer), byte(producer >> 8), byte(producer >> 16)},
+		&producerstate.Publish{Producer: [16]byte{byte(producer), byte(producer >> 8), byte(producer >> 16)},
 			Principal: fmt.Sprintf("spiffe://example.org/client/%d", producer%1000),
-			Batches:   []state.PublishBatch{{Partition: part, Info: info, Records: records}}})
+			Batches:   []producerstate.PublishBatch{{Partition: part, Info: info, Records: records}}})
 }
 
 // BenchmarkCheckpoint captures and encodes a large state: 100,000 topics and as many producers.
@@ -379,7 +397,7 @@ func BenchmarkCheckpoint(b *testing.B) {
 	b.Run("restore", func(b *testing.B) {
 		list := encoded(m.Checkpoint())
 		for b.Loop() {
-			if _, err := state.Restore(state.Limits{}, from(list)); err != nil {
+			if _, err := state.Restore(apply.Limits{}, from(list)); err != nil {
 				b.Fatal(err)
 			}
 		}

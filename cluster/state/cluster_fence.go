@@ -5,7 +5,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/checkpoint"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -19,8 +23,8 @@ type Fencing struct {
 	Offers     []FenceOffer // the fences for the ancestors that this cluster replaces, the oldest first
 	ReplacedBy string       // the ID of the cluster that replaces this one; empty if this one is not fenced
 
-	epoch  Epoch    // the epoch of the cluster ReplacedBy
-	undone []string // the clusters whose fences were undone; they cannot fence this one again
+	epoch  timeline.Epoch // the epoch of the cluster ReplacedBy
+	undone []string       // the clusters whose fences were undone; they cannot fence this one again
 }
 
 // FenceOffer is a fence for an ancestor.
@@ -34,9 +38,9 @@ type FenceOffer struct {
 func (v *View) Fencing() *Fencing { return &v.fencing }
 
 func fenceFields(f *codec.Fields, s *protocol.Fence) {
-	codec.Str(f, &s.Old, clusterIDBytesMax)
-	codec.Str(f, &s.New, clusterIDBytesMax)
-	codec.UintMax(f, &s.Epoch, uint64(RecoverEpochMax))
+	codec.Str(f, &s.Old, field.ClusterIDBytesMax)
+	codec.Str(f, &s.New, field.ClusterIDBytesMax)
+	codec.UintMax(f, &s.Epoch, uint64(timeline.RecoverEpochMax))
 	f.Bin(&s.Signer, protocol.FenceSignerBytesMax)
 	f.Bin(&s.Signature, protocol.FenceSignatureMax)
 }
@@ -47,23 +51,23 @@ func (f *Fencing) item(fields *codec.Fields) {
 		fields.Bool(&o.Confirmed)
 		fields.Bool(&o.Gone)
 	})
-	codec.Str(fields, &f.ReplacedBy, clusterIDBytesMax)
-	codec.UintMax(fields, &f.epoch, uint64(RecoverEpochMax))
+	codec.Str(fields, &f.ReplacedBy, field.ClusterIDBytesMax)
+	codec.UintMax(fields, &f.epoch, uint64(timeline.RecoverEpochMax))
 	codec.List(fields, &f.undone, undoneFencesMax, func(fields *codec.Fields, id *string) {
-		codec.Str(fields, id, clusterIDBytesMax)
+		codec.Str(fields, id, field.ClusterIDBytesMax)
 	})
 }
 
 // writeFencing writes the fences. It writes no chunk if it would be empty.
-func (v *View) writeFencing(w *chunkWriter) {
+func (v *View) writeFencing(w *checkpoint.Writer) {
 	if s := v.fencing; len(s.Offers) > 0 || s.ReplacedBy != "" || len(s.undone) > 0 {
-		w.begin(chunkFencing)
-		w.put(s.item)
+		w.Begin(checkpoint.Fencing)
+		w.Put(s.item)
 	}
 }
 
 func (r *restorer) readFencing(c *codec.Cursor) error {
-	read(c, r.m.next.fencing.item)
+	checkpoint.Read(c, r.m.next.fencing.item)
 	return nil
 }
 
@@ -74,35 +78,44 @@ type AddFence struct {
 	By string // the signer
 }
 
-func (c *AddFence) fields(f *codec.Fields) {
+func (c *AddFence) Fields(f *codec.Fields) {
 	fenceFields(f, &c.Fence)
-	codec.Str(f, &c.By, principalBytesMax)
+	codec.Str(f, &c.By, field.PrincipalBytesMax)
 }
 
-func (m *Machine) onAddFence(c *AddFence, e *Effects) Result {
-	v := &m.next
-	fencing := &m.next.fencing
-	isAncestor := slices.ContainsFunc(v.ancestors, func(a *Ancestor) bool { return a.Cluster == c.Old })
+// checkFence returns the fences as the command would leave them. If it returns nil, the Result is the refusal.
+func (k *checker) checkFence(c *AddFence) (*Fencing, apply.Result) {
+	fencing := k.fencing
+	isAncestor := slices.ContainsFunc(k.ancestors, func(a *Ancestor) bool { return a.Cluster == c.Old })
 
 	switch {
 	case c.Old == c.New || c.New == "":
-		return Result{Status: StatusInvalid, Text: "a fence needs two clusters"}
-	case c.Old == v.clusterID && slices.Contains(fencing.undone, c.New):
-		return Result{Status: StatusConflict, Text: fmt.Sprintf("an administrator has undone the fence of cluster %s", c.New)}
-	case c.Old == v.clusterID:
+		return nil, apply.Result{Status: apply.StatusInvalid, Text: "a fence needs two clusters"}
+	case c.Old == k.clusterID && slices.Contains(fencing.undone, c.New):
+		return nil, apply.Result{Status: apply.StatusConflict,
+			Text: fmt.Sprintf("an administrator has undone the fence of cluster %s", c.New)}
+	case c.Old == k.clusterID:
 		fencing.ReplacedBy = c.New
-		fencing.epoch = max(fencing.epoch, Epoch(c.Epoch))
-	case c.New != v.clusterID || !isAncestor:
-		return Result{Status: StatusConflict, Text: fmt.Sprintf(
+		fencing.epoch = max(fencing.epoch, timeline.Epoch(c.Epoch))
+	case c.New != k.clusterID || !isAncestor:
+		return nil, apply.Result{Status: apply.StatusConflict, Text: fmt.Sprintf(
 			"this is cluster %s, but the fence is for cluster %s and its successor %s; connect to one of those",
-			v.clusterID, c.Old, c.New)}
+			k.clusterID, c.Old, c.New)}
 	default:
 		others := slices.DeleteFunc(slices.Clone(fencing.Offers), func(o FenceOffer) bool { return o.Old == c.Old })
 		fencing.Offers = append(others[max(len(others)+1-protocol.FencesMax, 0):], FenceOffer{Fence: c.Fence})
 	}
 
-	e.Change |= ChangedMembers
-	return Result{}
+	return &fencing, apply.Result{}
+}
+
+func (m *Machine) onAddFence(c *AddFence, e *apply.Effects) apply.Result {
+	fencing, r := m.check.checkFence(c)
+	if fencing != nil {
+		m.next.fencing = *fencing
+		e.Change |= apply.ChangedMembers
+	}
+	return r
 }
 
 // SettleFence notes that an ancestor has confirmed its fence, or that it is gone.
@@ -111,39 +124,40 @@ type SettleFence struct {
 	Gone bool
 }
 
-func (c *SettleFence) fields(f *codec.Fields) {
-	codec.Str(f, &c.Old, clusterIDBytesMax)
+func (c *SettleFence) Fields(f *codec.Fields) {
+	codec.Str(f, &c.Old, field.ClusterIDBytesMax)
 	f.Bool(&c.Gone)
 }
 
-func (m *Machine) onSettleFence(c *SettleFence, _ *Effects) Result {
+func (m *Machine) onSettleFence(c *SettleFence, _ *apply.Effects) apply.Result {
 	offers := slices.Clone(m.next.fencing.Offers)
 	i := slices.IndexFunc(offers, func(o FenceOffer) bool { return o.Old == c.Old })
 	if i < 0 {
-		return Result{Status: StatusNotFound, Text: fmt.Sprintf("this cluster has no fence for cluster %q", c.Old)}
+		return apply.Result{Status: apply.StatusNotFound,
+			Text: fmt.Sprintf("this cluster has no fence for cluster %q", c.Old)}
 	}
 
 	offers[i].Confirmed = offers[i].Confirmed || !c.Gone
 	offers[i].Gone = c.Gone
 	m.next.fencing.Offers = offers
-	return Result{}
+	return apply.Result{}
 }
 
 // Unfence lets a fenced cluster serve again. Clients may come back from the cluster that had replaced it. So this
 // cluster begins an epoch above the epoch of that cluster, as after a recovery.
 type Unfence struct{ By string }
 
-func (c *Unfence) fields(f *codec.Fields) { codec.Str(f, &c.By, principalBytesMax) }
+func (c *Unfence) Fields(f *codec.Fields) { codec.Str(f, &c.By, field.PrincipalBytesMax) }
 
-func (m *Machine) onUnfence(_ *Unfence, e *Effects) Result {
+func (m *Machine) onUnfence(_ *Unfence, e *apply.Effects) apply.Result {
 	fencing := &m.next.fencing
 	if fencing.ReplacedBy == "" {
-		return Result{Status: StatusConflict, Text: fmt.Sprintf("cluster %s is not fenced", m.next.clusterID)}
+		return apply.Result{Status: apply.StatusConflict, Text: fmt.Sprintf("cluster %s is not fenced", m.next.clusterID)}
 	}
 
 	least := fencing.epoch + 1
 	if m.next.Has(feature.KafkaLeaders) {
-		least = max(least, m.next.NextEpoch(time.UnixMilli(m.next.timeMs), least))
+		least = max(least, m.next.NextEpoch(time.UnixMilli(m.next.TimeMs()), least))
 	}
 
 	m.beginEpoch(least, e)
@@ -151,6 +165,6 @@ func (m *Machine) onUnfence(_ *Unfence, e *Effects) Result {
 	fencing.undone = append(slices.Clip(fencing.undone[dropped:]), fencing.ReplacedBy)
 	fencing.ReplacedBy = ""
 	fencing.epoch = 0
-	e.Change |= ChangedMembers
-	return Result{}
+	e.Change |= apply.ChangedMembers
+	return apply.Result{}
 }

@@ -5,20 +5,22 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 )
 
 func TestReadmissionsAreBoundedAndExpire(t *testing.T) {
-	m := state.New(state.Limits{})
-	readmit := func(nowMs int64, count int) []state.Readmission {
+	m := state.New(apply.Limits{})
+	readmit := func(nowMs int64, count int) []policystate.Readmission {
 		t.Helper()
 		version := m.View().Policy().Version
-		cmd := &state.SetReadmittingPolicy{SetPolicy: state.SetPolicy{Expect: version}}
+		cmd := &policystate.SetReadmittingPolicy{SetPolicy: policystate.SetPolicy{Expect: version}}
 		for i := range count {
-			cmd.Readmissions = append(cmd.Readmissions, state.Readmission{Key: fmt.Sprint(version, "-", i)})
+			cmd.Readmissions = append(cmd.Readmissions, policystate.Readmission{Key: fmt.Sprint(version, "-", i)})
 		}
 
 		entry := state.AppendCommand(state.AppendEntryHeader(nil, nowMs), state.Encode(cmd))
-		if err := m.Apply(version+1, entry, &state.Effects{}); err != nil {
+		if err := m.Apply(version+1, entry, &apply.Effects{}); err != nil {
 			t.Fatal(err)
 		}
 		return m.View().Readmissions()

@@ -2,9 +2,14 @@ package state
 
 import (
 	"fmt"
+	"slices"
 
-	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Recover makes a new cluster, with the id Cluster, out of one whose last entries may be lost. Every kind of recovery
@@ -21,16 +26,17 @@ type Recover struct {
 	From    string
 	Cluster string
 	Node    string
-	Lost    []string // nodes of raft's configuration; the state may not know them
-	Epoch   Epoch    // the lowest value for the new epoch, which is always above the old one
+	Lost    []string       // nodes of raft's configuration; the state may not know them
+	Epoch   timeline.Epoch // the lowest value for the new epoch, which is always above the old one
 }
 
-func (c *Recover) fields(f *codec.Fields) {
-	codec.Str(f, &c.From, clusterIDBytesMax)
-	codec.Str(f, &c.Cluster, clusterIDBytesMax)
-	codec.Str(f, &c.Node, nodeBytesMax)
-	codec.List(f, &c.Lost, membersMax, func(f *codec.Fields, node *string) { codec.Str(f, node, nodeBytesMax) })
-	codec.UintMax(f, &c.Epoch, uint64(RecoverEpochMax))
+func (c *Recover) Fields(f *codec.Fields) {
+	codec.Str(f, &c.From, field.ClusterIDBytesMax)
+	codec.Str(f, &c.Cluster, field.ClusterIDBytesMax)
+	codec.Str(f, &c.Node, topic.NodeBytesMax)
+	codec.List(f, &c.Lost, memberstate.MembersMax,
+		func(f *codec.Fields, node *string) { codec.Str(f, node, topic.NodeBytesMax) })
+	codec.UintMax(f, &c.Epoch, uint64(timeline.RecoverEpochMax))
 }
 
 // IsRecovery reports whether an entry starts with a Recover.
@@ -44,21 +50,18 @@ func IsRecovery(b []byte) bool {
 }
 
 // onRecover turns the state into that of a new cluster, as Recover describes.
-func (m *Machine) onRecover(c *Recover, e *Effects) Result {
-	own, exists := btree.Get(&m.next.members, c.Node)
+func (m *Machine) onRecover(c *Recover, e *apply.Effects) apply.Result {
 	switch {
 	case c.Cluster == "" || c.Cluster == c.From:
-		return Result{Status: StatusInvalid, Text: "a recovery needs a new cluster id"}
+		return apply.Result{Status: apply.StatusInvalid, Text: "a recovery needs a new cluster id"}
 	case m.next.clusterID != c.From:
-		return Result{Status: StatusConflict, Text: fmt.Sprintf("this is cluster %s, not %s", m.next.clusterID, c.From)}
-	case exists && own.Removed:
-		return Result{Status: StatusConflict, Text: fmt.Sprintf("node %s was removed", c.Node)}
+		return apply.Result{Status: apply.StatusConflict,
+			Text: fmt.Sprintf("this is cluster %s, not %s", m.next.clusterID, c.From)}
 	}
 
-	lost, unknown := m.members.lostMembers(c)
-	if btree.Len(&m.next.members)+unknown > membersMax {
-		return Result{Status: StatusLimit,
-			Text: fmt.Sprintf("at most %d nodes are remembered, removed ones included", membersMax)}
+	lost, r := m.members.CheckRecovery(c.Node, c.Lost)
+	if !r.Status.Done() {
+		return r
 	}
 
 	// The epoch begins before the id and the members change, because it records the old cluster as an ancestor. It must
@@ -67,46 +70,27 @@ func (m *Machine) onRecover(c *Recover, e *Effects) Result {
 	m.beginEpoch(max(c.Epoch, m.next.fencing.epoch+1), e)
 	m.next.clusterID = c.Cluster
 	m.next.fencing = Fencing{Offers: m.next.fencing.Offers} // A fence applies only to the old id.
-	m.members.dropTickets(e)                                // The lost nodes know the ticket keys.
-	m.next.writers = Writers{}                              // The writers identify objects under the old id.
+	m.tier.ForgetWriters()
 
 	// The lost entries may have ended an import, and given out the offsets that follow it. So none may be resumed.
-	m.imports.dropAll(e)
-
-	// Tombstones keep the lost nodes, which may have other entries, from joining the new cluster.
-	for _, gone := range lost {
-		gone.Removed = true
-		gone.Standby = false
-		gone.EncryptionKey = EncryptionKey{}
-		m.members.putMember(gone, e)
+	for _, imp := range slices.Collect(m.next.Imports()) {
+		m.dropImport(imp, e)
 	}
 
-	// The only member must be able to vote.
-	if own.Standby {
-		own.Standby = false
-		m.members.putMember(own, e)
-	}
-
-	// A restore starts on new nodes, which may reuse the old node ids.
-	if c.Node == "" {
-		v := &m.next
-		v.members = btree.Tree[string, Member]{}
-		v.ticketNumber = 0
-		v.kafkaAddresses = nil
-		v.memories = nil
-	}
-
-	e.Change |= ChangedMembers
-	return Result{Status: StatusOK}
+	m.members.KeepOnly(c.Node, lost, e)
+	return apply.Result{}
 }
 
 // beginEpoch raises the epoch, to least or higher. It ends the memberships in Kafka groups and the transactions,
 // because their clients may remember entries that this cluster does not have.
-func (m *Machine) beginEpoch(least Epoch, e *Effects) {
+func (m *Machine) beginEpoch(least timeline.Epoch, e *apply.Effects) {
 	m.addAncestor()
-	m.next.raiseEpoch(max(m.next.KafkaLeaderEpoch()+1, least))
-	m.next.kafkaLeaders = KafkaLeaders{}
-	m.next.tiering.GCSnapshots = nil // The next sweep then checks at once which objects are left.
-	m.kafkaGroups.endMemberships()
-	m.transactions.retireTransactions(e)
+	m.raiseEpoch(max(m.next.KafkaLeaderEpoch()+1, least))
+	m.members.ForgetKafkaLeaders()
+	m.tier.ForgetGCSnapshots()
+	m.groups.EndMemberships()
+
+	for _, aborted := range m.transactions.RetireTransactions(e) {
+		m.groups.ResolveStaged(aborted, false)
+	}
 }

@@ -5,23 +5,26 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // recover begins the next cluster as a restore does, and continues with its checkpoint.
-func (l *log) recover(epoch state.Epoch) {
+func (l *log) recover(epoch timeline.Epoch) {
 	l.t.Helper()
 	l.is(l.apply(state.Encode(
-		&state.Recover{From: l.m.View().ClusterID(), Cluster: fmt.Sprint("c", l.n), Epoch: epoch}))[0].Status, state.StatusOK)
-	l.restart(state.Limits{})
+		&state.Recover{From: l.m.View().ClusterID(), Cluster: fmt.Sprint("c", l.n), Epoch: epoch}))[0].Status, apply.StatusOK)
+	l.restart(apply.Limits{})
 }
 
 func TestAncestorsKeepTheEndsOfTheirEpochs(t *testing.T) {
 	l := numbered(t, 1)
 	a := l.create("a", 1)[0]
-	n1 := state.Member{Node: "n1", Peer: "n1:7421", Client: "n1:7420"}
-	l.apply(publish(a, "p", 1, 0, 0, 3), state.Encode(&state.SetMember{Member: n1}),
-		state.Encode(&state.RemoveMember{Node: "n2"}))
+	n1 := memberstate.Member{Node: "n1", Peer: "n1:7421", Client: "n1:7420"}
+	l.apply(publish(a, "p", 1, 0, 0, 3), state.Encode(&memberstate.SetMember{Member: n1}),
+		state.Encode(&memberstate.RemoveMember{Node: "n2"}))
 	old := l.m.View()
 	l.recover(100)
 	b := l.create("b", 1)[0]
@@ -34,7 +37,7 @@ func TestAncestorsKeepTheEndsOfTheirEpochs(t *testing.T) {
 		t.Errorf("the first ancestor is %+v", first)
 	}
 
-	wantEnd := func(id topic.PartitionID, asked state.Epoch, want string) {
+	wantEnd := func(id topic.PartitionID, asked timeline.Epoch, want string) {
 		t.Helper()
 		if got := fmt.Sprint(l.m.View().EndOfEpoch(id, asked)); got != want {
 			t.Errorf("epoch %d: got epoch and end %s, want %s", asked, got, want)
@@ -58,10 +61,10 @@ func TestAncestorsKeepTheEndsOfTheirEpochs(t *testing.T) {
 func TestARecoveryDropsTheOffsetsOfOpenTransactions(t *testing.T) {
 	l := numbered(t, 1)
 	a, p := l.create("a", 1)[0], l.transactional("x", "id")
-	l.is(p.init()|p.stage(a, 7), state.StatusOK)
+	l.is(p.init()|p.stage(a, 7), apply.StatusOK)
 	l.recover(0)
-	l.is(p.end(true), state.StatusNoProducer)
-	l.is(p.init(), state.StatusFenced)
+	l.is(p.end(true), apply.StatusNoProducer)
+	l.is(p.init(), apply.StatusFenced)
 	g, _ := l.m.View().KafkaGroup("g")
 	if o, ok := g.Offset(a); ok || g.Unstable(a) {
 		t.Errorf("the group has offset %v; unstable: %v", o, g.Unstable(a))
@@ -73,7 +76,7 @@ func TestARepeatedScheduleKeepsItsIDInARecovery(t *testing.T) {
 	cmd := later(l.create("a", 1)[0], "a", 0, l.at+1)
 	first := l.apply(cmd)[0]
 	l.recover(100)
-	if r := l.apply(cmd)[0]; r.Status != state.StatusDuplicate || r.Offset != first.Offset {
+	if r := l.apply(cmd)[0]; r.Status != apply.StatusDuplicate || r.Offset != first.Offset {
 		t.Errorf("scheduled as %+v, repeated as %+v", first, r)
 	}
 }
@@ -86,19 +89,19 @@ func TestProducersMaySkipTheLostTailOnce(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		cmd    []byte
-		status state.Status
+		status apply.Status
 	}{
-		{"a repeat of a batch that has survived", produce(a, true, 2, 1), state.StatusDuplicate},
-		{"back, but no repeat", produce(a, true, 1, 1), state.StatusSequence},
-		{"behind a batch that may come", produce(a, false, 52, 1), state.StatusSequence},
-		{"after the lost batches", produce(a, true, 50, 1), state.StatusOK},
-		{"its repeat", produce(a, true, 50, 1), state.StatusDuplicate},
-		{"a second gap", produce(a, true, 60, 1), state.StatusSequence},
-		{"all its batches are lost", produce(empty, true, 50, 1), state.StatusOK},
+		{"a repeat of a batch that has survived", produce(a, true, 2, 1), apply.StatusDuplicate},
+		{"back, but no repeat", produce(a, true, 1, 1), apply.StatusSequence},
+		{"behind a batch that may come", produce(a, false, 52, 1), apply.StatusSequence},
+		{"after the lost batches", produce(a, true, 50, 1), apply.StatusOK},
+		{"its repeat", produce(a, true, 50, 1), apply.StatusDuplicate},
+		{"a second gap", produce(a, true, 60, 1), apply.StatusSequence},
+		{"all its batches are lost", produce(empty, true, 50, 1), apply.StatusOK},
 	} {
 		if r := l.apply(c.cmd)[0]; r.Status != c.status {
 			t.Fatalf("%s: %+v", c.name, r)
 		}
-		l.restart(state.Limits{})
+		l.restart(apply.Limits{})
 	}
 }

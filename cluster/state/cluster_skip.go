@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/checkpoint"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 )
 
@@ -17,11 +18,11 @@ type Skipped struct {
 
 // Skip skips the entry at a raft index. It takes the place of Apply.
 func (m *Machine) Skip(index uint64, b []byte) error {
-	if index <= m.next.applied {
-		return fmt.Errorf("entry %d does not follow entry %d, the last one applied", index, m.next.applied)
+	if index <= m.next.Applied() {
+		return fmt.Errorf("entry %d does not follow entry %d, the last one applied", index, m.next.Applied())
 	}
 
-	m.next.applied = index
+	m.timeline.BeginEntry(index, 0)
 	m.next.chain = m.next.chain.Next(index, b)
 	m.next.skipped = append(slices.Clip(m.next.skipped), Skipped{index, sha256.Sum256(b)})
 	m.publishView()
@@ -44,8 +45,8 @@ func (r *restorer) readSkipped(c *codec.Cursor) error {
 	if n := len(v.skipped); n > 0 {
 		previous = v.skipped[n-1].Index
 	}
-	if read(c, s.item) && (s.Index <= previous || s.Index > v.applied) {
-		return checkpointError("entry %d was skipped, and it is out of order", s.Index)
+	if checkpoint.Read(c, s.item) && (s.Index <= previous || s.Index > v.Applied()) {
+		return checkpoint.Errorf("entry %d was skipped, and it is out of order", s.Index)
 	}
 
 	v.skipped = append(v.skipped, s)

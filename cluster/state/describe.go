@@ -2,6 +2,8 @@ package state
 
 import (
 	"fmt"
+
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
 )
 
 // Described is a human-readable description of an entry.
@@ -41,7 +43,7 @@ func describeCommand(cmd []byte) string {
 	}
 
 	if k == kindPublish {
-		if c := new(Publish); c.decode(cmd[2:]) == nil {
+		if c := new(producerstate.Publish); readPublish(c, cmd[2:]) == nil {
 			b, more := &c.Batches[0], ""
 			if len(c.Batches) > 1 {
 				more = fmt.Sprintf(", and %d more batches", len(c.Batches)-1)

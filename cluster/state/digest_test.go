@@ -13,6 +13,14 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -21,7 +29,7 @@ import (
 )
 
 // crowded are limits that a random log reaches.
-var crowded = state.Limits{Topics: 20, Partitions: 60, TopicPartitions: 10, Producers: 40, PrincipalProducers: 15,
+var crowded = apply.Limits{Topics: 20, Partitions: 60, TopicPartitions: 10, Producers: 40, PrincipalProducers: 15,
 	Windows: 70, Revocations: 12}
 
 // randomLog writes entries of random commands: always the same for the same seed and
@@ -43,7 +51,7 @@ func newRandomLog(seed uint64) *randomLog {
 func (r *randomLog) entry(v *state.View) []byte {
 	r.view = v
 	r.parts = r.parts[:0]
-	v.Topics("", func(t *state.Topic) bool {
+	v.Topics("", func(t *topicstate.Topic) bool {
 		r.parts = append(r.parts, t.Partitions...)
 		return true
 	})
@@ -67,7 +75,7 @@ func (r *randomLog) entry(v *state.View) []byte {
 func (r *randomLog) command() []byte {
 	name := topic.Name(fmt.Sprintf("t%d", r.IntN(25)))
 	by := fmt.Sprintf("spiffe://x/client/%d", r.IntN(5))
-	spec := state.Spec{Partitions: uint32(r.IntN(6)), MaxAge: codec.DurationOf(r.Uint64N(3))}
+	spec := protocol.TopicSpec{Partitions: uint32(r.IntN(6)), MaxAge: codec.DurationOf(r.Uint64N(3))}
 	if !r.old && r.IntN(12) == 0 {
 		return r.ticket()
 	}
@@ -90,15 +98,16 @@ func (r *randomLog) command() []byte {
 	case 22:
 		node := r.IntN(6)
 		return state.Encode(
-			&state.SetMember{Member: state.Member{Node: fmt.Sprintf("n%d", node), Disk: fmt.Sprintf("d%d", r.IntN(2)),
+			&memberstate.SetMember{Member: memberstate.Member{Node: fmt.Sprintf("n%d", node),
+				Disk: fmt.Sprintf("d%d", r.IntN(2)),
 				Peer: by, Software: fmt.Sprint(r.Uint64N(3))}})
 	case 23:
-		return state.Encode(&state.RemoveMember{Node: fmt.Sprintf("n%d", 4+r.IntN(2))})
+		return state.Encode(&memberstate.RemoveMember{Node: fmt.Sprintf("n%d", 4+r.IntN(2))})
 	case 20:
 		return state.Encode(&state.RotateSegment{Segment: r.Uint64N(40)})
 	case 21:
 		return state.Encode(
-			&state.Trim{Offsets: []state.LowOffset{{Partition: topic.PartitionID(r.Uint64N(80)),
+			&state.Trim{Offsets: []topicstate.LowOffset{{Partition: topic.PartitionID(r.Uint64N(80)),
 				Low: topic.Offset(r.IntN(60))}, {Partition: 1, Low: 2}}})
 	case 0:
 		return state.Encode(&state.Init{ClusterID: fmt.Sprintf("c%d", r.IntN(2))})
@@ -112,11 +121,11 @@ func (r *randomLog) command() []byte {
 			return state.Encode(&state.DeleteTopic{Name: name, By: by})
 		}
 		return state.Encode(
-			&state.SetPolicy{Expect: r.Uint64N(20), Reset: r.IntN(9) == 0, Document: []byte(name), By: by})
+			&policystate.SetPolicy{Expect: r.Uint64N(20), Reset: r.IntN(9) == 0, Document: []byte(name), By: by})
 	case 5:
 		return state.Encode(
-			&state.Revoke{Remove: r.IntN(3) == 0,
-				Entry: state.Revocation{Kind: state.RevokeIdentity, Value: string(name)}, By: by})
+			&certstate.Revoke{Remove: r.IntN(3) == 0,
+				Entry: certstate.Revocation{Kind: protocol.RevokeIdentity, Value: string(name)}, By: by})
 	}
 
 	return r.publish(by)
@@ -125,9 +134,9 @@ func (r *randomLog) command() []byte {
 // group makes, changes or removes a group, or settles records that it may have.
 func (r *randomLog) group() []byte {
 	name := topic.Name(fmt.Sprintf("g%d", r.IntN(4)))
-	var starts []state.Position
+	var starts []topic.Position
 	for _, id := range r.parts[:r.IntN(len(r.parts)+1)] {
-		starts = append(starts, state.Position{Partition: id, Offset: topic.Offset(r.IntN(20))})
+		starts = append(starts, topic.Position{Partition: id, Offset: topic.Offset(r.IntN(20))})
 	}
 
 	spec := fullSpec()
@@ -140,16 +149,16 @@ func (r *randomLog) group() []byte {
 	g, ok := r.view.Group(name)
 	switch n := r.IntN(40); {
 	case !ok || n == 0:
-		return state.Encode(&state.CreateGroup{Name: name, Spec: spec, Starts: starts, By: "x"})
+		return state.Encode(&groupstate.CreateGroup{Name: name, Spec: spec, Starts: starts, By: "x"})
 	case n == 1 && r.IntN(4) == 0:
-		return state.Encode(&state.PauseGroup{Name: name, Paused: r.IntN(2) == 0})
+		return state.Encode(&groupstate.PauseGroup{Name: name, Paused: r.IntN(2) == 0})
 	case n == 1:
-		return state.Encode(&state.AlterGroup{Name: name, Reset: []string{"max_deliver", "dead_letter"}[:r.IntN(3)],
-			Spec: state.GroupSpec{AckWait: codec.DurationOf(r.Uint64N(3)), Topics: spec.Topics[:r.IntN(2)]}})
+		return state.Encode(&groupstate.AlterGroup{Name: name, Reset: []string{"max_deliver", "dead_letter"}[:r.IntN(3)],
+			Spec: protocol.GroupSpec{AckWait: codec.DurationOf(r.Uint64N(3)), Topics: spec.Topics[:r.IntN(2)]}})
 	case n == 2:
-		return state.Encode(&state.ResetGroup{Name: name, ID: g.ID, Resets: g.Resets, Starts: starts})
+		return state.Encode(&groupstate.ResetGroup{Name: name, ID: g.ID, Resets: g.Resets, Starts: starts})
 	case n == 3 && r.IntN(3) == 0:
-		return state.Encode(&state.DeleteGroup{Name: name})
+		return state.Encode(&groupstate.DeleteGroup{Name: name})
 	}
 
 	if r.IntN(5) == 0 {
@@ -159,21 +168,21 @@ func (r *randomLog) group() []byte {
 }
 
 // dead replays or purges records that may be dead.
-func (r *randomLog) dead(g *state.Group) []byte {
-	place := func() state.Position {
-		return state.Position{Partition: topic.PartitionID(1 + r.Uint64N(80)), Offset: topic.Offset(r.IntN(20))}
+func (r *randomLog) dead(g *groupstate.Group) []byte {
+	place := func() topic.Position {
+		return topic.Position{Partition: topic.PartitionID(1 + r.Uint64N(80)), Offset: topic.Offset(r.IntN(20))}
 	}
 	if r.IntN(3) == 0 {
-		c := state.PurgeDead{Group: g.Name, ID: g.ID, Items: []state.Span{{Position: place(), Count: r.Uint64N(9)}}}
+		c := groupstate.PurgeDead{Group: g.Name, ID: g.ID, Items: []groupstate.Span{{Position: place(), Count: r.Uint64N(9)}}}
 		if r.IntN(2) == 0 {
 			c.DeadLetter = g.Spec.DeadLetterTopic()
 		}
 		return state.Encode(&c)
 	}
 
-	c := state.ReplayDead{Group: g.Name, ID: g.ID}
+	c := groupstate.ReplayDead{Group: g.Name, ID: g.ID}
 	for range 5 {
-		item := state.ReplayItem{Record: place()}
+		item := groupstate.ReplayItem{Record: place()}
 		if r.IntN(3) == 0 {
 			item.DeadLetter = place()
 		}
@@ -182,8 +191,8 @@ func (r *randomLog) dead(g *state.Group) []byte {
 	return state.Encode(&c)
 }
 
-func (r *randomLog) settle(g *state.Group) []byte {
-	c := state.Settle{Group: g.Name, ID: g.ID, Resets: g.Resets}
+func (r *randomLog) settle(g *groupstate.Group) []byte {
+	c := groupstate.Settle{Group: g.Name, ID: g.ID, Resets: g.Resets}
 	for range r.IntN(4) {
 		id := topic.PartitionID(1 + r.Uint64N(80))
 		if len(r.parts) > 0 {
@@ -191,10 +200,10 @@ func (r *randomLog) settle(g *state.Group) []byte {
 		}
 
 		part, _ := r.view.Partition(id)
-		s := state.Settlement{Op: state.SettleOp(1 + r.IntN(3)), Partition: id, Count: 1,
+		s := groupstate.Settlement{Op: groupstate.SettleOp(1 + r.IntN(3)), Partition: id, Count: 1,
 			Offset: topic.Offset(r.Int64N(int64(part.Next) + 1)), Attempt: r.Uint64N(4)}
-		if s.Op == state.SettleDead {
-			s.DeadLetter = &state.DeadLetter{Reason: "dead"}
+		if s.Op == groupstate.SettleDead {
+			s.DeadLetter = &groupstate.DeadLetter{Reason: "dead"}
 			if r.IntN(2) == 0 {
 				records, info := blob(1, "x")
 				s.DeadLetter.Target = 1 + topic.PartitionID(r.Uint64N(80))
@@ -213,14 +222,14 @@ func (r *randomLog) settle(g *state.Group) []byte {
 func (r *randomLog) ticket() []byte {
 	if r.IntN(3) == 0 {
 		return state.Encode(
-			&state.SetEncryptionKey{Node: fmt.Sprintf("n%d", r.IntN(6)), Key: state.EncryptionKey{byte(r.IntN(3))}})
+			&memberstate.SetEncryptionKey{Node: fmt.Sprintf("n%d", r.IntN(6)), Key: memberstate.EncryptionKey{byte(r.IntN(3))}})
 	}
 
-	c := state.SetTicketKey{Number: r.view.TicketNumber() + uint64(r.IntN(3))}
+	c := memberstate.SetTicketKey{Number: r.view.TicketNumber() + uint64(r.IntN(3))}
 	for _, m := range r.view.Members() {
-		if m.EncryptionKey != (state.EncryptionKey{}) || r.IntN(20) == 0 {
+		if m.EncryptionKey != (memberstate.EncryptionKey{}) || r.IntN(20) == 0 {
 			c.Copies = append(c.Copies,
-				state.TicketCopy{Node: m.Node, To: m.EncryptionKey, Ciphertext: []byte{byte(r.IntN(256))}})
+				memberstate.TicketCopy{Node: m.Node, To: m.EncryptionKey, Ciphertext: []byte{byte(r.IntN(256))}})
 		}
 	}
 	return state.Encode(&c)
@@ -249,8 +258,8 @@ func (r *randomLog) publish(by string) []byte {
 		r.seq[key] += uint64(info.Count)
 	}
 
-	return state.AppendPublish(nil, &state.Publish{Producer: [16]byte{byte(id)}, Principal: by,
-		Batches: []state.PublishBatch{{Partition: topic.PartitionID(part), Epoch: epoch, Sequence: seq,
+	return state.AppendPublish(nil, &producerstate.Publish{Producer: [16]byte{byte(id)}, Principal: by,
+		Batches: []producerstate.PublishBatch{{Partition: topic.PartitionID(part), Epoch: epoch, Sequence: seq,
 			Info: info, Records: records}}})
 }
 
@@ -262,13 +271,13 @@ func (r *randomLog) atomic(by string) []byte {
 		parts = r.parts[at : at+1+r.IntN(2)]
 	}
 
-	c := state.Publish{Atomic: parts[0]%2 == 0, Producer: [16]byte{99}, Principal: by}
+	c := producerstate.Publish{Atomic: parts[0]%2 == 0, Producer: [16]byte{99}, Principal: by}
 	records, info := blob(1, "x")
 	for _, id := range parts {
 		key := [3]uint64{uint64(id), uint64(by[len(by)-1]), 99}
 		part, _ := r.view.Partition(id)
 		expect := topic.Offset(r.IntN(3)-1) * part.Next
-		c.Batches = append(c.Batches, state.PublishBatch{Partition: id, Sequence: r.seq[key], Acked: r.seq[key] / 2,
+		c.Batches = append(c.Batches, producerstate.PublishBatch{Partition: id, Sequence: r.seq[key], Acked: r.seq[key] / 2,
 			Expects: expect >= 0, Expect: expect, Info: info, Records: records})
 		r.seq[key] += uint64(r.IntN(9) / 2 % 2)
 	}
@@ -290,9 +299,9 @@ func (r *randomLog) schedule(by string) []byte {
 	case 6:
 		return move(id)
 	case 1:
-		return state.Encode(&state.CancelScheduled{ID: id, By: by})
+		return state.Encode(&schedulestate.CancelScheduled{ID: id, By: by})
 	case 2:
-		return state.Encode(&state.PostponeScheduled{ID: id, NextMs: r.Int64N(1 << 40), Reason: "no right"})
+		return state.Encode(&schedulestate.PostponeScheduled{ID: id, NextMs: r.Int64N(1 << 40), Reason: "no right"})
 	}
 
 	key := [3]uint64{0, uint64(by[len(by)-1]), 1}
@@ -301,7 +310,7 @@ func (r *randomLog) schedule(by string) []byte {
 }
 
 // trace is everything that Apply says, as text.
-func trace(e *state.Effects) string {
+func trace(e *apply.Effects) string {
 	var s bytes.Buffer
 	for _, r := range e.Results {
 		t := r.Topic
@@ -324,13 +333,13 @@ func trace(e *state.Effects) string {
 // end in the same state.
 func TestDeterminism(t *testing.T) {
 	suite.Need(t, suite.Check)
-	statuses := map[state.Status]int{}
+	statuses := map[apply.Status]int{}
 	for seed := range uint64(suite.Pick(3, 10, 300)) {
 		r := newRandomLog(seed)
 		a, b := state.New(crowded), state.New(crowded)
 		for i := range uint64(2_000) {
 			entry := r.entry(a.View())
-			var ea, eb state.Effects
+			var ea, eb apply.Effects
 			if err := a.Apply(i+1, entry, &ea); err != nil {
 				t.Fatal(err)
 			}
@@ -355,8 +364,8 @@ func TestDeterminism(t *testing.T) {
 		}
 	}
 
-	for s := state.StatusOK; s <= state.StatusInvalid; s++ {
-		if statuses[s] == 0 && s != state.StatusRecreated {
+	for s := apply.StatusOK; s <= apply.StatusInvalid; s++ {
+		if statuses[s] == 0 && s != apply.StatusRecreated {
 			t.Errorf("the logs never gave %v; they prove too little: %v", s, statuses)
 		}
 	}
@@ -369,7 +378,7 @@ func TestDigestGolden(t *testing.T) {
 	r := newRandomLog(42)
 	r.old = true
 	m := state.New(crowded)
-	var e state.Effects
+	var e apply.Effects
 
 	for i := range uint64(3_000) {
 		e.Reset()
@@ -450,8 +459,8 @@ func TestDigestSeesEverything(t *testing.T) {
 	base := every()
 	digests := map[[32]byte]string{}
 	add := func(name string, cmds ...[]byte) {
-		m := state.New(state.Limits{})
-		var e state.Effects
+		m := state.New(apply.Limits{})
+		var e apply.Effects
 		if err := m.Apply(1, entryOf(cmds...), &e); err != nil {
 			t.Fatal(err)
 		}
@@ -478,22 +487,24 @@ func TestDigestSeesEverything(t *testing.T) {
 		spec := groupSpec("orders.eu")
 		spec.Filters = []protocol.HeaderFilter{{Name: "region", Value: []byte(value)}}
 		add("group with a filter on "+value, base[1],
-			state.Encode(&state.CreateGroup{Name: "g", Spec: spec}))
+			state.Encode(&groupstate.CreateGroup{Name: "g", Spec: spec}))
 	}
 
 	add("paused group", base[1], base[14], base[len(base)-1])
 	add("group that was reset", base[1], base[14], base[16])
-	for i, s := range []state.Settlement{
-		{Op: state.SettleAck, Offset: 0}, {Op: state.SettleAck, Offset: 1}, {Op: state.SettleRetry, Attempt: 1},
-		{Op: state.SettleRetry, Attempt: 2}, {Op: state.SettleRetry, Attempt: 2, DelayMs: 1},
-		{Op: state.SettleRetry, Offset: 1, Attempt: 1}, {Op: state.SettleDead, DeadLetter: &state.DeadLetter{}},
-		{Op: state.SettleDead, DeadLetter: &state.DeadLetter{Reason: "x"}},
-		{Op: state.SettleDead, Offset: 1, DeadLetter: &state.DeadLetter{}},
+	for i, s := range []groupstate.Settlement{
+		{Op: groupstate.SettleAck, Offset: 0}, {Op: groupstate.SettleAck, Offset: 1},
+		{Op: groupstate.SettleRetry, Attempt: 1},
+		{Op: groupstate.SettleRetry, Attempt: 2}, {Op: groupstate.SettleRetry, Attempt: 2, DelayMs: 1},
+		{Op: groupstate.SettleRetry, Offset: 1, Attempt: 1},
+		{Op: groupstate.SettleDead, DeadLetter: &groupstate.DeadLetter{}},
+		{Op: groupstate.SettleDead, DeadLetter: &groupstate.DeadLetter{Reason: "x"}},
+		{Op: groupstate.SettleDead, Offset: 1, DeadLetter: &groupstate.DeadLetter{}},
 	} {
 		s.Partition, s.Count = 1, 1
 		add(fmt.Sprintf("settlement %d", i), base[1], publish(1, "w", 1, 0, 0, 2),
-			state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("orders.eu")}),
-			state.Encode(&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{s}}))
+			state.Encode(&groupstate.CreateGroup{Name: "g", Spec: groupSpec("orders.eu")}),
+			state.Encode(&groupstate.Settle{Group: "g", ID: 1, Items: []groupstate.Settlement{s}}))
 	}
 
 	add("ticket key", base[9], base[11], base[12])
@@ -511,7 +522,7 @@ func TestDigestSeesEverything(t *testing.T) {
 		{Partition: 1, Principal: "a"}, {Partition: 2, Principal: "a"}, {Partition: 1, Principal: "b"},
 		{Partition: 1, Principal: "a", Producer: [16]byte{1}}, {Partition: 1, Principal: "a", Epoch: 1},
 	} {
-		c := state.Publish{Principal: c.Principal, Producer: c.Producer, Batches: []state.PublishBatch{
+		c := producerstate.Publish{Principal: c.Principal, Producer: c.Producer, Batches: []producerstate.PublishBatch{
 			{Partition: c.Partition, Epoch: c.Epoch, Info: batch.Info{Count: 2}, Records: records}}}
 		add(fmt.Sprintf("publish %d", i), base[1], state.AppendPublish(nil, &c))
 	}

@@ -37,7 +37,7 @@
 //	             Trim                 ChangeTiers            Publish
 //
 // A record, as the Cursor of a native group sees it. Leases are kept by the coordinator, not here, unless they are
-// detached (group_lease.go):
+// detached (groupstate/lease.go):
 //
 //	SettleRetry, SettlePostpone
 //	  +-----+
@@ -59,7 +59,7 @@
 //	Schedule --> waiting --PublishScheduled--------------> appended to its topic
 //	                +------CancelScheduled, DeleteTopic--> dropped
 //
-// queue_attachment.go shows the states of a queue, and import.go those of an import.
+// groupstate/queue_attachment.go shows the states of a queue, and importstate/import.go those of an import.
 //
 // # Invariants
 //
@@ -81,40 +81,37 @@
 //     outside transactions.
 //   - The members of a Kafka group speak one protocol. With the consumer protocol, a partition has at most one owner.
 //   - Every command except a publish is safe to repeat, or carries a version to compare.
-//   - Everything that clients can make grow has a limit, and most of it is counted per identity (usage.go).
+//   - Everything that clients can make grow has a limit, and most of it is counted per identity (use.go).
 //   - Nothing keeps a reference to the bytes of an entry.
 //   - Commands are read strictly. A malformed command is refused; it is never an error or a panic, and needs no more
 //     memory than its own size.
 //
 // # Where to look
 //
-// The state is divided into subjects, and the name of a file begins with its subject:
+// The state is divided into subjects. Each is a package that owns its data, its rules and its chunks of a checkpoint,
+// and imports only those above it in this table:
 //
-//	files         in a View        in the Machine      what
-//	topic*        topicView        topicMachine        topics, their partitions, trimming, protection
-//	producer*     -                producerMachine     publishing, sequences, idempotency keys
-//	transaction*  transactionView  transactionMachine  Kafka transactions, and which records are committed
-//	group*        groupView        groupMachine        native groups: cursors, acks, leases, dead records
-//	kafkagroup*   kafkaGroupView   kafkaGroupMachine   Kafka groups: members and offsets
-//	queue*        queueView        queueMachine        which groups a queue waits for, and which jobs are finished
-//	schedule*     scheduleView     scheduleMachine     records that are published later
-//	certificate*  certificateView  certificateMachine  issued certificates, tokens, revocations
-//	member*       memberView       memberMachine       nodes, standbys, ticket keys
-//	segment*      segmentView      segmentMachine      rotation, merges, compaction, erasure
-//	tier*         tierView         tierMachine         records in the bucket, and who writes there
-//	import*       importView       importMachine       restoring a topic, with the offsets of its groups
-//	cluster*      View itself      Machine itself      id, version, log time, policy, recovery, fencing
+//	package        what
+//	timeline       the last entry, log time, the cluster version and the epoch
+//	tierstate      records in the bucket, and who writes there
+//	topicstate     topics, their partitions, and appending to them
+//	certstate      issued certificates, tokens, revocations
+//	memberstate    nodes, standbys, ticket keys
+//	policystate    the policy document
+//	segmentstate   rotation, merges, erasure
+//	importstate    restoring a topic
+//	txnstate       Kafka transactions, and which records are committed
+//	producerstate  publishing, sequences, idempotency keys
+//	schedulestate  records that are published later
+//	groupstate     native and Kafka groups, dead records, queues
 //
-// A file like group_state.go declares the two types of a subject. The first has the data that readers see, answers
-// queries, and writes its chunks of a checkpoint. The second points to that data in Machine.next, applies the commands,
-// and reads the chunks back. They are two types so that a View cannot reach what Apply changes in place.
+// A subject has a view, which answers queries and which View embeds, and a Machine, which alone changes that view.
+// newSubjects shows what each Machine may touch. Four more packages have what the subjects share: apply, feature,
+// field and cluster/internal/checkpoint.
 //
-// The other files have what spans subjects. command.go has the table that leads from a command to its handler.
-// checkpoint.go describes the format of a checkpoint, and restore.go leads from a chunk to its reader. partition.go
-// appends batches for all subjects, and usage.go counts what each identity uses.
-//
-// A file like group_settle.go declares a family of commands, and group_settle_apply.go has their handlers. A method
-// named fields or item lists the fields of a command or a checkpoint item once, for both encoding and decoding (package
+// This package has the commands that span subjects, and the identity and ancestry of the cluster. command_table.go
+// leads from a command to its handler, try.go to its check, and restore.go from a chunk to its reader. A method named
+// Fields or item lists the fields of a command or a checkpoint item once, for both encoding and decoding (package
 // codec).
 //
 // The package does no I/O, starts no goroutine, reads no clock and does not know what a policy document means. It

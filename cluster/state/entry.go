@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
 	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
@@ -24,9 +25,6 @@ const (
 	CommandOverheadBytes = 4 // before each command
 )
 
-// timeMsMax is the end of the year 9999. A later time stamp is treated as corruption.
-const timeMsMax = 253_402_300_799_999
-
 // Errors of Apply and Check. From Apply they mean that the log is damaged or newer than the program, so the node must
 // stop.
 var (
@@ -41,7 +39,7 @@ func AppendEntryHeader(dst []byte, nowMs int64) []byte {
 
 // AppendEntryHeader starts an entry of the cluster's version.
 func (v *View) AppendEntryHeader(dst []byte, nowMs int64) []byte {
-	return appendEntryHeader(dst, v.clusterVersion, nowMs)
+	return appendEntryHeader(dst, v.ClusterVersion(), nowMs)
 }
 
 func appendEntryHeader(dst []byte, v format.ClusterVersion, nowMs int64) []byte {
@@ -71,7 +69,7 @@ func openEntry(b []byte) (entry, error) {
 	}
 
 	ms := binary.BigEndian.Uint64(rest)
-	if ms > timeMsMax {
+	if ms > field.TimeMsMax {
 		return entry{}, fmt.Errorf("%w: time stamp %d is out of range", ErrMalformed, ms)
 	}
 	return entry{int64(ms), rest[8:]}, nil

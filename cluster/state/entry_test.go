@@ -10,6 +10,16 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/importstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -22,131 +32,132 @@ import (
 func every() [][]byte {
 	records, _ := blob(2, "body")
 	one, _ := blob(1, "body")
-	spec := state.Spec{Partitions: 2, MaxAge: 1 << 40 * time.Millisecond, MaxBytes: 1 << 33, MaxRecords: 70_000}
+	spec := protocol.TopicSpec{Partitions: 2, MaxAge: 1 << 40 * time.Millisecond, MaxBytes: 1 << 33, MaxRecords: 70_000}
 	return append([][]byte{
 		state.Encode(&state.Init{ClusterID: "cluster-1"}),
 		state.Encode(
 			&state.CreateTopic{Name: "orders.eu", Spec: spec, IfNotExists: true, By: "spiffe://x/client/a",
 				TopicsMax: 10, PartitionsMax: 1000}),
-		state.AppendPublish(nil, &state.Publish{Producer: [16]byte{1, 2}, Principal: "spiffe://x/client/a",
-			SPKI: [32]byte{4}, PolicyVersion: 300, Batches: []state.PublishBatch{{Partition: 1, Incarnation: 1,
+		state.AppendPublish(nil, &producerstate.Publish{Producer: [16]byte{1, 2}, Principal: "spiffe://x/client/a",
+			SPKI: [32]byte{4}, PolicyVersion: 300, Batches: []producerstate.PublishBatch{{Partition: 1, Incarnation: 1,
 				Epoch: 3, Sequence: 0, Info: batch.Info{Count: 2, Flags: batch.HasTTL, MinTTLMs: 60_000},
 				Records: records}}}),
 		state.Encode(
 			&state.AlterTopic{Name: "orders.eu", Incarnation: 1, Reset: []string{"max_bytes", "max_records"},
-				Spec: state.Spec{Partitions: 3, MaxAge: 5 * time.Millisecond},
+				Spec: protocol.TopicSpec{Partitions: 3, MaxAge: 5 * time.Millisecond},
 				By:   "spiffe://x/client/a", PartitionsMax: 9}),
-		state.Encode(&state.SetPolicy{Expect: 0, Reset: true, Document: []byte("roles: {}"), By: "tool"}),
+		state.Encode(&policystate.SetPolicy{Expect: 0, Reset: true, Document: []byte("roles: {}"), By: "tool"}),
 		state.Encode(
-			&state.Revoke{Entry: state.Revocation{Kind: state.RevokeSerial, Value: "0a", Issuer: "CN=x",
+			&certstate.Revoke{Entry: certstate.Revocation{Kind: protocol.RevokeSerial, Value: "0a", Issuer: "CN=x",
 				Reason: "lost"}, By: "spiffe://x/client/a"}),
 		state.Encode(&state.DeleteTopic{Name: "orders.eu", Incarnation: 1, By: "spiffe://x/client/a"}),
 		state.Encode(&state.RotateSegment{Segment: 1}),
-		state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: 1, Low: 1},
+		state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: 1, Low: 1},
 			{Partition: 300, Low: 70_000}}}),
 		state.Encode(
-			&state.SetMember{Member: state.Member{Node: "n2", Disk: "d2", Peer: "n2:7421", Client: "n2:7420",
+			&memberstate.SetMember{Member: memberstate.Member{Node: "n2", Disk: "d2", Peer: "n2:7421", Client: "n2:7420",
 				Software: "1.0"}}),
-		state.Encode(&state.RemoveMember{Node: "n3"}),
-		state.Encode(&state.SetEncryptionKey{Node: "n2", Key: state.EncryptionKey{5, 6}}),
+		state.Encode(&memberstate.RemoveMember{Node: "n3"}),
+		state.Encode(&memberstate.SetEncryptionKey{Node: "n2", Key: memberstate.EncryptionKey{5, 6}}),
 		state.Encode(
-			&state.SetTicketKey{Number: 1,
-				Copies: []state.TicketCopy{{Node: "n2", To: state.EncryptionKey{5, 6}, Ciphertext: []byte("sealed")}}}),
+			&memberstate.SetTicketKey{Number: 1,
+				Copies: []memberstate.TicketCopy{{Node: "n2", To: memberstate.EncryptionKey{5, 6}, Ciphertext: []byte("sealed")}}}),
 		state.Encode(
 			&state.Recover{From: "cluster-1", Cluster: "cluster-2", Node: "n2", Lost: []string{"n1", "n4"}, Epoch: 9}),
 		state.Encode(
-			&state.CreateGroup{Name: "billing", Spec: fullSpec(),
-				Starts: []state.Position{{Partition: 1, Offset: 70_000}}, By: "spiffe://x/client/a", GroupsMax: 300}),
+			&groupstate.CreateGroup{Name: "billing", Spec: fullSpec(),
+				Starts: []topic.Position{{Partition: 1, Offset: 70_000}}, By: "spiffe://x/client/a", GroupsMax: 300}),
 		state.Encode(
-			&state.AlterGroup{Name: "billing", Spec: fullSpec(), By: "spiffe://x/client/a"}),
+			&groupstate.AlterGroup{Name: "billing", Spec: fullSpec(), By: "spiffe://x/client/a"}),
 		state.Encode(
-			&state.ResetGroup{Name: "billing", ID: 1, Resets: 0, Starts: []state.Position{{Partition: 1, Offset: 0}},
+			&groupstate.ResetGroup{Name: "billing", ID: 1, Resets: 0, Starts: []topic.Position{{Partition: 1, Offset: 0}},
 				By: "spiffe://x/client/a"}),
-		state.Encode(&state.DeleteGroup{Name: "unpaid", By: "spiffe://x/client/a"}),
+		state.Encode(&groupstate.DeleteGroup{Name: "unpaid", By: "spiffe://x/client/a"}),
 		state.Encode(
-			&state.Settle{Group: "billing", ID: 1, Resets: 1, By: "spiffe://x/client/a", SPKI: [32]byte{3},
-				PolicyVersion: 300, Items: []state.Settlement{
-					{Op: state.SettleAck, Partition: 1, Offset: 70_000, Count: 300},
-					{Op: state.SettleRetry, Partition: 1, Offset: 1, Count: 2, Attempt: 3, DelayMs: 500},
-					{Op: state.SettleDead, Partition: 1, Offset: 2, Count: 1, Attempt: 4,
-						DeadLetter: &state.DeadLetter{Reason: "kept"}},
-					{Op: state.SettleDead, Partition: 1, Offset: 3, Count: 1, Attempt: 4,
-						DeadLetter: &state.DeadLetter{Reason: "bad", Target: 2,
+			&groupstate.Settle{Group: "billing", ID: 1, Resets: 1, By: "spiffe://x/client/a", SPKI: [32]byte{3},
+				PolicyVersion: 300, Items: []groupstate.Settlement{
+					{Op: groupstate.SettleAck, Partition: 1, Offset: 70_000, Count: 300},
+					{Op: groupstate.SettleRetry, Partition: 1, Offset: 1, Count: 2, Attempt: 3, DelayMs: 500},
+					{Op: groupstate.SettleDead, Partition: 1, Offset: 2, Count: 1, Attempt: 4,
+						DeadLetter: &groupstate.DeadLetter{Reason: "kept"}},
+					{Op: groupstate.SettleDead, Partition: 1, Offset: 3, Count: 1, Attempt: 4,
+						DeadLetter: &groupstate.DeadLetter{Reason: "bad", Target: 2,
 							Info: batch.Info{Count: 1, Flags: batch.HasTTL, MinTTLMs: 60_000},
 							Origin: batch.Origin{Topic: "orders.eu", Partition: 1, Offset: 3, TimeMs: 1 << 40,
 								Publisher: "spiffe://x/client/b", SPKI: [32]byte{8}}, Records: records}},
 				}}),
 		state.Encode(
-			&state.ReplayDead{Group: "billing", ID: 1, By: "spiffe://x/client/a", Items: []state.ReplayItem{
-				{Record: state.Position{Partition: 1, Offset: 2}},
-				{Record: state.Position{Partition: 1, Offset: 70_000},
-					DeadLetter: state.Position{Partition: 2, Offset: 300}}}}),
+			&groupstate.ReplayDead{Group: "billing", ID: 1, By: "spiffe://x/client/a", Items: []groupstate.ReplayItem{
+				{Record: topic.Position{Partition: 1, Offset: 2}},
+				{Record: topic.Position{Partition: 1, Offset: 70_000},
+					DeadLetter: topic.Position{Partition: 2, Offset: 300}}}}),
 		state.Encode(
-			&state.PurgeDead{Group: "billing", ID: 1,
-				Items:      []state.Span{{Position: state.Position{Partition: 1, Offset: 2}, Count: 300}},
+			&groupstate.PurgeDead{Group: "billing", ID: 1,
+				Items:      []groupstate.Span{{Position: topic.Position{Partition: 1, Offset: 2}, Count: 300}},
 				DeadLetter: "dead.billing", By: "spiffe://x/client/a"}),
 		state.AppendPublish(nil,
-			&state.Publish{Producer: [16]byte{1, 3}, Atomic: true, Principal: "spiffe://x/client/a", SPKI: [32]byte{4},
-				PolicyVersion: 300, Batches: []state.PublishBatch{
+			&producerstate.Publish{Producer: [16]byte{1, 3}, Atomic: true, Principal: "spiffe://x/client/a", SPKI: [32]byte{4},
+				PolicyVersion: 300, Batches: []producerstate.PublishBatch{
 					{Expects: true, Expect: 70_000, Partition: 1, Incarnation: 1, Epoch: 3, Sequence: 300, Acked: 200,
 						Info: batch.Info{Count: 2, Flags: batch.HasTTL, MinTTLMs: 60_000}, Records: records},
 					{Partition: 300, Info: batch.Info{Count: 2}, Records: records},
 				}}),
 		state.AppendSchedule(nil,
 			&state.Schedule{DueMs: 1_700_000_060_000, DelayMs: 300,
-				Publish: state.Publish{Producer: [16]byte{1, 4}, Principal: "spiffe://x/client/a", SPKI: [32]byte{4},
-					PolicyVersion: 300, Batches: []state.PublishBatch{{Partition: 1, Incarnation: 1, Epoch: 3,
+				Publish: producerstate.Publish{Producer: [16]byte{1, 4}, Principal: "spiffe://x/client/a", SPKI: [32]byte{4},
+					PolicyVersion: 300, Batches: []producerstate.PublishBatch{{Partition: 1, Incarnation: 1, Epoch: 3,
 						Sequence: 300, Info: batch.Info{Count: 1, Flags: batch.HasTTL, MinTTLMs: 60_000},
 						Records: one}}}}),
 		state.Encode(
 			&state.PublishScheduled{ID: 70_000, PolicyVersion: 300,
 				Info: batch.Info{Flags: batch.HasTTL, MinTTLMs: 60_000}, SPKI: [32]byte{4}, Records: one}),
-		state.Encode(&state.CancelScheduled{ID: 300, By: "spiffe://x/client/a"}),
+		state.Encode(&schedulestate.CancelScheduled{ID: 300, By: "spiffe://x/client/a"}),
 		state.Encode(
 			&state.RequeueScheduled{ID: 70_000, PolicyVersion: 300,
 				Info: batch.Info{Flags: batch.HasTTL, MinTTLMs: 60_000}, SPKI: [32]byte{4}, Records: one}),
 		state.Encode(&state.FinalizeUpgrade{Version: 1}),
 		state.Encode(
-			&state.PostponeScheduled{ID: 300, NextMs: 1_700_000_090_000, Reason: "no right"}),
+			&schedulestate.PostponeScheduled{ID: 300, NextMs: 1_700_000_090_000, Reason: "no right"}),
 		state.Encode(&state.AdvanceTime{ToMs: 1_700_000_000_001}),
-		state.Encode(&state.CreateTopics{Names: []topic.Name{"bills.eu", "bills.us"}, Specs: []state.Spec{spec, spec},
+		state.Encode(&state.CreateTopics{Names: []topic.Name{"bills.eu", "bills.us"}, Specs: []protocol.TopicSpec{spec, spec},
 			By: "spiffe://x/client/a", TopicsMax: 10, PartitionsMax: 1000}),
-		state.Encode(&state.PauseGroup{Name: "billing", Paused: true}),
-		state.Encode(&state.IssueLimitedCertificate{LastDayMs: 1 << 40,
-			IssueCertificate: state.IssueCertificate{Previous: certificate(1, 0), Certificate: certificate(1, 1)}}),
+		state.Encode(&groupstate.PauseGroup{Name: "billing", Paused: true}),
+		state.Encode(&certstate.IssueLimitedCertificate{LastDayMs: 1 << 40,
+			IssueCertificate: certstate.IssueCertificate{Previous: certificate(1, 0), Certificate: certificate(1, 1)}}),
 	}, commandsOfVersion2()...)
 }
 
 func commandsOfVersion2() [][]byte {
-	part := state.ObjectRange{TierObject: state.TierObject{Cluster: "cluster-1", At: 1, Random: 1 << 30},
+	part := tierstate.ObjectRange{TierObject: tierstate.TierObject{Cluster: "cluster-1", At: 1, Random: 1 << 30},
 		Pos: 300, Size: 9}
 	return [][]byte{
 		state.Encode(&state.BeginTiering{ID: "marker"}),
-		state.Encode(&state.ChangeTiers{ID: "marker", At: 1, Changes: []state.TierChange{{Partition: 1, Low: 1,
-			Objects: []state.TierLink{{Base: 1, Next: 2, Table: part, LastMs: 2, MaxMs: 3}}, Bytes: 1 << 33, FirstMs: 1}}}),
-		state.Encode(&state.GiveUpRecords{Name: "a", Partition: 1, Range: state.OffsetRange{From: 1, End: 2}, By: "admin"}),
-		state.Encode(&state.BeginImport{Name: "back", Source: state.ImportSource{Cluster: "cluster-1", Index: 300},
-			Ranges: []state.OffsetRange{{From: 1, End: 3}}, By: "admin"}),
+		state.Encode(&state.ChangeTiers{ID: "marker", At: 1, Changes: []tierstate.TierChange{{Partition: 1, Low: 1,
+			Objects: []tierstate.TierLink{{Base: 1, Next: 2, Table: part, LastMs: 2, MaxMs: 3}}, Bytes: 1 << 33, FirstMs: 1}}}),
+		state.Encode(&state.GiveUpRecords{Name: "a", Partition: 1, Range: topic.OffsetRange{From: 1, End: 2}, By: "admin"}),
+		state.Encode(&state.BeginImport{Name: "back", Source: importstate.ImportSource{Cluster: "cluster-1", Index: 300},
+			Ranges: []topic.OffsetRange{{From: 1, End: 3}}, By: "admin"}),
 		state.Encode(&state.AppendImport{ID: 1, Batches: sourceBatch(1, 3, 1), By: "admin"}),
-		state.Encode(&state.StagePositions{Import: 1, Chunk: []byte{1}, By: "admin"}),
-		state.Encode(&state.EndImport{ID: 1, Spec: state.Spec{Compact: true}, By: "admin"}),
+		state.Encode(&groupstate.StagePositions{Import: 1, Chunk: []byte{1}, By: "admin"}),
+		state.Encode(&state.EndImport{ID: 1, Spec: protocol.TopicSpec{Compact: true}, By: "admin"}),
 		state.Encode(&state.AbortImport{ID: 1, Name: "back", By: "admin"}),
-		checkedGeneration(1, state.KafkaMember{ID: "m"}),
+		checkedGeneration(1, groupstate.KafkaMember{ID: "m"}),
 		changeConsumers(0, 2, []string{"n"}, consumer("m", 2, 1, 2), subscriber("o", "a.*", "b")),
 		state.Encode(&state.BeginWriter{ID: 1 << 31}),
 		state.Encode(&state.ResumeDeletions{StoredMs: 1 << 40, By: "admin"}),
 		state.Encode(&state.UnprotectTopic{Name: "t", By: "admin"}),
-		state.Encode(&state.ChangeGCSnapshots{ID: "marker", Add: state.GCSnapshot{Index: 1, TimeMs: 2, Location: part},
+		state.Encode(&tierstate.ChangeGCSnapshots{ID: "marker",
+			Add:    tierstate.GCSnapshot{Index: 1, TimeMs: 2, Location: part},
 			Forget: []uint64{300}, Swept: 1}),
-		state.Encode(&state.SettleAndPostpone{Settle: state.Settle{Group: "g", ID: 1,
-			Items: []state.Settlement{{Op: state.SettlePostpone, Partition: 1, Count: 1, Attempt: 1, DelayMs: 5}}}}),
-		state.Encode(&state.SettleSkipped{Group: "g", ID: 1,
-			Items: []state.Settlement{{Skipped: state.SkipExpired, Partition: 1, Count: 2}}}),
+		state.Encode(&groupstate.SettleAndPostpone{Settle: groupstate.Settle{Group: "g", ID: 1,
+			Items: []groupstate.Settlement{{Op: groupstate.SettlePostpone, Partition: 1, Count: 1, Attempt: 1, DelayMs: 5}}}}),
+		state.Encode(&groupstate.SettleSkipped{Group: "g", ID: 1,
+			Items: []groupstate.Settlement{{Skipped: groupstate.SkipExpired, Partition: 1, Count: 2}}}),
 	}
 }
 
-func fullSpec() state.GroupSpec {
-	return state.GroupSpec{Topics: []string{"orders.eu", "bills.>"}, Order: protocol.OrderKey,
+func fullSpec() protocol.GroupSpec {
+	return protocol.GroupSpec{Topics: []string{"orders.eu", "bills.>"}, Order: protocol.OrderKey,
 		AckWait: 30 * time.Second, MaxDeliver: 5,
 		Backoff: []time.Duration{time.Second, 30 * time.Second}, DeadLetter: "dead.billing", MaxInFlight: 1_000,
 		Filters: []protocol.HeaderFilter{{Name: "region", Value: []byte("eu")}, {Name: "size", Value: []byte("")}}}
@@ -174,9 +185,9 @@ func TestRecode(t *testing.T) {
 // unreadable command is refused, so every node can apply its entry, any number of times.
 func TestMalformed(t *testing.T) {
 	suite.Need(t, suite.Check)
-	apply := func(b []byte) error {
-		m := state.New(state.Limits{})
-		var e state.Effects
+	run := func(b []byte) error {
+		m := state.New(apply.Limits{})
+		var e apply.Effects
 		err := m.Apply(1, b, &e)
 		if err != nil && m.View().Applied() != 0 {
 			t.Errorf("an entry with an error is visible: %x", b)
@@ -185,28 +196,28 @@ func TestMalformed(t *testing.T) {
 	}
 
 	refused := func(cmd []byte) bool {
-		m := state.New(state.Limits{})
+		m := state.New(apply.Limits{})
 		before := m.Digest()
-		var e state.Effects
+		var e apply.Effects
 		if err := m.Apply(1, entryOf(cmd, every()[0]), &e); err != nil {
 			t.Errorf("command %x: %v", cmd, err)
 			return false
 		}
 
-		clean := state.New(state.Limits{})
-		err := clean.Apply(1, entryOf(every()[0]), new(state.Effects))
+		clean := state.New(apply.Limits{})
+		err := clean.Apply(1, entryOf(every()[0]), new(apply.Effects))
 		m.ForgetChain()
 		clean.ForgetChain()
 		if err != nil || m.Digest() != clean.Digest() || m.Digest() == before {
 			t.Errorf("command %x was refused and left a trace: %v", cmd, err)
 		}
 
-		return e.Results[0].Status == state.StatusInvalid && e.Results[1].Status == state.StatusOK &&
+		return e.Results[0].Status == apply.StatusInvalid && e.Results[1].Status == apply.StatusOK &&
 			errors.Is(state.Check(cmd), state.ErrMalformed)
 	}
 
 	whole := entryOf(every()...)
-	if err := apply(whole); err != nil {
+	if err := run(whole); err != nil {
 		t.Fatal(err)
 	}
 
@@ -217,7 +228,7 @@ func TestMalformed(t *testing.T) {
 	}
 
 	for n := range whole {
-		if err := apply(whole[:n]); ends[n] != (err == nil) || err != nil && !errors.Is(err, state.ErrMalformed) {
+		if err := run(whole[:n]); ends[n] != (err == nil) || err != nil && !errors.Is(err, state.ErrMalformed) {
 			t.Errorf("cut at %d of %d: %v", n, len(whole), err)
 		}
 	}
@@ -257,7 +268,7 @@ func TestMalformed(t *testing.T) {
 		{"kind of a newer program", entryOf(flip(publish, 1, 200)), state.ErrVersion},
 		{"length lies", append(state.AppendEntryHeader(nil, 1), 0xff, 0xff, 0xff, 0xff, 1), state.ErrMalformed},
 	} {
-		if err := apply(c.b); !errors.Is(err, c.want) {
+		if err := run(c.b); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}
@@ -277,21 +288,21 @@ func TestMalformed(t *testing.T) {
 // TestPublishFields: a publish that no broker can have made is malformed.
 func TestPublishFields(t *testing.T) {
 	records, info := blob(2, "x")
-	good := state.Publish{Principal: "p", Batches: []state.PublishBatch{{Partition: 1, Info: info,
+	good := producerstate.Publish{Principal: "p", Batches: []producerstate.PublishBatch{{Partition: 1, Info: info,
 		Records: records}}}
-	for name, change := range map[string]func(*state.Publish){
-		"no record":           func(p *state.Publish) { p.Batches[0].Info.Count = 0 },
-		"more than the bytes": func(p *state.Publish) { p.Batches[0].Info.Count = uint32(len(records) + 1) },
-		"too many records": func(p *state.Publish) {
+	for name, change := range map[string]func(*producerstate.Publish){
+		"no record":           func(p *producerstate.Publish) { p.Batches[0].Info.Count = 0 },
+		"more than the bytes": func(p *producerstate.Publish) { p.Batches[0].Info.Count = uint32(len(records) + 1) },
+		"too many records": func(p *producerstate.Publish) {
 			p.Batches[0].Info.Count, p.Batches[0].Records = 65_536, make([]byte, 70_000)
 		},
-		"no batch":            func(p *state.Publish) { p.Batches = nil },
-		"too many batches":    func(p *state.Publish) { p.Batches = slices.Repeat(p.Batches, 1025) },
-		"too many at once":    func(p *state.Publish) { p.Atomic, p.Batches = true, slices.Repeat(p.Batches, 129) },
-		"unknown flags":       func(p *state.Publish) { p.Batches[0].Info.Flags = 0x80 },
-		"no principal":        func(p *state.Publish) { p.Principal = "" },
-		"long principal":      func(p *state.Publish) { p.Principal = strings.Repeat("x", 2_049) },
-		"principal not UTF-8": func(p *state.Publish) { p.Principal = "\xff" },
+		"no batch":            func(p *producerstate.Publish) { p.Batches = nil },
+		"too many batches":    func(p *producerstate.Publish) { p.Batches = slices.Repeat(p.Batches, 1025) },
+		"too many at once":    func(p *producerstate.Publish) { p.Atomic, p.Batches = true, slices.Repeat(p.Batches, 129) },
+		"unknown flags":       func(p *producerstate.Publish) { p.Batches[0].Info.Flags = 0x80 },
+		"no principal":        func(p *producerstate.Publish) { p.Principal = "" },
+		"long principal":      func(p *producerstate.Publish) { p.Principal = strings.Repeat("x", 2_049) },
+		"principal not UTF-8": func(p *producerstate.Publish) { p.Principal = "\xff" },
 	} {
 		c := good
 		c.Batches = slices.Clone(c.Batches)
@@ -308,8 +319,8 @@ func TestPublishFields(t *testing.T) {
 
 // TestIndexMustRise: an entry is applied once.
 func TestIndexMustRise(t *testing.T) {
-	m := state.New(state.Limits{})
-	var e state.Effects
+	m := state.New(apply.Limits{})
+	var e apply.Effects
 	for _, c := range []struct {
 		index uint64
 		ok    bool
@@ -339,16 +350,16 @@ func FuzzApply(f *testing.F) {
 
 	f.Add(entryOf(append(every()[1:2], kafkaGroupCommands()...)...))
 	f.Add(entryOf(append(every(), detach(1, 0, 1))...))
-	f.Add(entryOf(every()[1], state.Encode(&state.MarkClean{Below: []state.Position{{Partition: 1}}})))
+	f.Add(entryOf(every()[1], state.Encode(&state.MarkClean{Below: []topic.Position{{Partition: 1}}})))
 	f.Add(entryOf(sampleMerge(plan.Low{Partition: 1, Offset: 300})))
 	f.Add([]byte("\x01\x00\x00000000\x00\x00\x00\r\x01!00000000000")) // Check refuses its only command
 
 	// A topic whose max_age is beyond the longest duration.
 	f.Add(entryOf([]byte("\x01\x03\x96\xa1a\x92\x92\x010\x92\x02\xcf00000000\xc3\xa10\x01\x01")))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		m := state.New(state.Limits{Partitions: 1_000, TopicPartitions: 1_000})
+		m := state.New(apply.Limits{Partitions: 1_000, TopicPartitions: 1_000})
 		before := m.Digest()
-		var e state.Effects
+		var e apply.Effects
 		var was, is runtime.MemStats
 		runtime.ReadMemStats(&was)
 		err := m.Apply(1, b, &e)
@@ -367,7 +378,7 @@ func FuzzApply(f *testing.F) {
 		if len(b) > state.EntryHeaderBytes && m.Digest() == before {
 			t.Error("an applied entry left no trace")
 		}
-		if again, err := state.Restore(state.Limits{Partitions: 1_000, TopicPartitions: 1_000},
+		if again, err := state.Restore(apply.Limits{Partitions: 1_000, TopicPartitions: 1_000},
 			from(encoded(m.Checkpoint()))); err != nil || again.Digest() != m.Digest() {
 			t.Errorf("no start can take up the state behind %x: %v", b, err)
 		}
@@ -377,7 +388,7 @@ func FuzzApply(f *testing.F) {
 			cmd := rest[4 : 4+size]
 			rest = rest[4+size:]
 			if err := state.Check(cmd); err != nil {
-				if e.Results[n].Status != state.StatusInvalid || !errors.Is(err, state.ErrMalformed) {
+				if e.Results[n].Status != apply.StatusInvalid || !errors.Is(err, state.ErrMalformed) {
 					t.Errorf("Check says %v, and it was applied: %+v", err, e.Results[n])
 				}
 				continue

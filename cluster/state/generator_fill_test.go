@@ -7,7 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -87,7 +88,7 @@ func (g *generator) valueOfType(zero any) any {
 		return g.part.Low + topic.Offset(g.Int64N(int64(g.part.Next-g.part.Low)+1))
 	case topic.Incarnation:
 		return g.topic.Incarnation
-	case state.GroupID:
+	case topic.GroupID:
 		return g.group.ID
 	case format.ClusterVersion:
 		return format.First + format.ClusterVersion(g.IntN(int(g.version)))
@@ -99,14 +100,14 @@ func (g *generator) valueOfType(zero any) any {
 	case batch.Info:
 		return choose(g, batch.Info{Count: 1}, batch.Info{Count: 1, Flags: batch.HasTTL, MinTTLMs: 60_000},
 			batch.Info{Count: 1, Flags: batch.HasEventTime, MaxEventMs: 1_000})
-	case state.Spec:
+	case protocol.TopicSpec:
 		return g.topicSpec()
-	case state.GroupSpec:
+	case protocol.GroupSpec:
 		return g.groupSpec()
-	case state.Certificate:
+	case certstate.Certificate:
 		return g.issuedCertificate()
-	case state.TransactionRef:
-		return state.TransactionRef{ID: g.txnID, By: state.Certificate{Principal: g.by, Serial: "0a"},
+	case txnstate.TransactionRef:
+		return txnstate.TransactionRef{ID: g.txnID, By: certstate.Certificate{Principal: g.by, Serial: "0a"},
 			ProducerEpoch: g.txn.ProducerEpoch}
 	}
 	return nil
@@ -170,10 +171,11 @@ func (g *generator) number(path string) int64 {
 }
 
 // topicSpec suits the family of the scene's topic.
-func (g *generator) topicSpec() state.Spec {
-	s := state.Spec{Partitions: uint32(1 + g.IntN(3)), AppendTime: g.oneIn(5)}
+func (g *generator) topicSpec() protocol.TopicSpec {
+	s := protocol.TopicSpec{Partitions: uint32(1 + g.IntN(3)), AppendTime: g.oneIn(5)}
 	if g.oneIn(4) {
-		s = choose(g, state.Spec{MaxAge: time.Hour}, state.Spec{MaxBytes: 1 << 20}, state.Spec{MaxRecords: 100})
+		s = choose(g, protocol.TopicSpec{MaxAge: time.Hour}, protocol.TopicSpec{MaxBytes: 1 << 20},
+			protocol.TopicSpec{MaxRecords: 100})
 	}
 
 	if !g.oneIn(5) {
@@ -185,8 +187,8 @@ func (g *generator) topicSpec() state.Spec {
 	return s
 }
 
-func (g *generator) groupSpec() state.GroupSpec {
-	var s state.GroupSpec
+func (g *generator) groupSpec() protocol.GroupSpec {
+	var s protocol.GroupSpec
 	if g.oneIn(6) {
 		s = fullSpec()
 	}
@@ -208,7 +210,7 @@ func (g *generator) groupSpec() state.GroupSpec {
 }
 
 // issuedCertificate returns one of the certificates in the state, or a new one if there is none.
-func (g *generator) issuedCertificate() state.Certificate {
+func (g *generator) issuedCertificate() certstate.Certificate {
 	chains := slices.Collect(g.view.RenewalChains(""))
 	if g.flooding {
 		chains = chains[max(len(chains)-1, 0):]

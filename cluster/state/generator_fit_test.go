@@ -7,6 +7,19 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/importstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
+	"github.com/waxwing-mq/waxwing/cluster/state/segmentstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -27,11 +40,11 @@ func (g *generator) fit(c any) {
 
 func (g *generator) fitPublish(c any) {
 	scheduled := func() topic.Offset {
-		return cmp.Or(choose(g, slices.Collect(g.view.Schedule(0))...), &state.Scheduled{}).ID
+		return cmp.Or(choose(g, slices.Collect(g.view.Schedule(0))...), &schedulestate.Scheduled{}).ID
 	}
 
 	switch c := c.(type) {
-	case *state.PublishBatch:
+	case *producerstate.PublishBatch:
 		c.Info.Count = 1 + g.Uint32N(5)
 		if g.oneIn(25) {
 			c.Info.Count = 150
@@ -39,22 +52,26 @@ func (g *generator) fitPublish(c any) {
 		c.Records, _ = blob(int(c.Info.Count), "body")
 		c.Expects = g.oneIn(10)
 		c.Expect = choose(g, c.Expect, g.part.Next)
-	case *state.Publish:
+	case *producerstate.Publish:
 		if !g.oneIn(10) {
-			slices.SortFunc(c.Batches, func(a, b state.PublishBatch) int { return cmp.Compare(a.Partition, b.Partition) })
-			c.Batches = slices.CompactFunc(c.Batches, func(a, b state.PublishBatch) bool { return a.Partition == b.Partition })
+			slices.SortFunc(c.Batches, func(a, b producerstate.PublishBatch) int {
+				return cmp.Compare(a.Partition,
+					b.Partition)
+			})
+			c.Batches = slices.CompactFunc(c.Batches,
+				func(a, b producerstate.PublishBatch) bool { return a.Partition == b.Partition })
 		}
 		c.Producer = [16]byte{g.producer}
 		if g.oneIn(40) {
-			c.Producer = state.KafkaProducer(9, false)
+			c.Producer = txnstate.KafkaProducer(9, false)
 		}
 		for i := range c.Batches {
 			g.continueSequence(c, &c.Batches[i], c.Batches[i].Partition)
 		}
-	case *state.PlainPublish:
+	case *producerstate.PlainPublish:
 		c.Key[1] = g.producer
 		c.UntracedDigest = choose(g, c.UntracedDigest, [16]byte{})
-	case *state.Produce:
+	case *producerstate.Produce:
 		g.fitProduce(c)
 	case *state.Schedule:
 		c.Key = choose(g, c.Key, [16]byte{})
@@ -70,15 +87,15 @@ func (g *generator) fitPublish(c any) {
 		c.ID = scheduled()
 	case *state.RequeueScheduled:
 		c.ID = scheduled()
-	case *state.PostponeScheduled:
+	case *schedulestate.PostponeScheduled:
 		c.ID = scheduled()
-	case *state.CancelScheduled:
+	case *schedulestate.CancelScheduled:
 		c.ID = scheduled()
 	}
 }
 
 // continueSequence numbers b after its producer's last batch, or begins a new epoch as a forgotten producer must.
-func (g *generator) continueSequence(c *state.Publish, b *state.PublishBatch, id topic.PartitionID) {
+func (g *generator) continueSequence(c *producerstate.Publish, b *producerstate.PublishBatch, id topic.PartitionID) {
 	last := g.batches[windowKey(c.Principal, c.Producer, id)]
 	b.Epoch = last.Epoch
 	b.Sequence = last.BaseSequence + uint64(last.Count)
@@ -89,19 +106,19 @@ func (g *generator) continueSequence(c *state.Publish, b *state.PublishBatch, id
 	b.Acked = choose(g, 0, 0, b.Sequence)
 }
 
-func (g *generator) fitProduce(c *state.Produce) {
+func (g *generator) fitProduce(c *producerstate.Produce) {
 	p := &c.Publish
 	b := &p.Batches[0]
 	c.Adds = !g.oneIn(4)
 	if g.txn.Producer == 0 || g.oneIn(3) {
 		c.Transaction = nil
-		p.Producer = choose(g, [16]byte{}, state.KafkaProducer(g.Int64N(20), false), state.KafkaProducer(1, false))
+		p.Producer = choose(g, [16]byte{}, txnstate.KafkaProducer(g.Int64N(20), false), txnstate.KafkaProducer(1, false))
 		g.continueSequence(p, b, b.Partition)
 		b.Sequence += choose[uint64](g, 0, 0, 0, 7)
 		return
 	}
 
-	p.Producer = state.KafkaProducer(g.txn.Producer, true)
+	p.Producer = txnstate.KafkaProducer(g.txn.Producer, true)
 	last := g.batches[windowKey(p.Principal, p.Producer, b.Partition)]
 	b.Epoch = uint64(g.txn.Epoch)
 	b.Sequence = 0
@@ -121,12 +138,13 @@ func (g *generator) fitTopic(c any) {
 		switch {
 		case g.oneIn(2):
 		case g.topic.Spec.Queue:
-			c.Spec = state.Spec{}
+			c.Spec = protocol.TopicSpec{}
 			c.Reset = []string{"queue"}
 		default:
-			c.Spec = choose(g, state.Spec{Queue: true}, state.Spec{Queue: true}, state.Spec{MaxRecords: 50})
+			c.Spec = choose(g, protocol.TopicSpec{Queue: true}, protocol.TopicSpec{Queue: true},
+				protocol.TopicSpec{MaxRecords: 50})
 		}
-	case *state.LowOffset:
+	case *topicstate.LowOffset:
 		c.Low = min(c.Low, g.part.Low+3) // Most records should live long enough to be consumed.
 	}
 }
@@ -136,53 +154,54 @@ func (g *generator) fitGroup(c any) {
 	unsettled := min(cursor.AckFloor+topic.Offset(choose(g, 0, 0, 1, 2, 5)), max(g.part.Next-1, 0))
 	deadLetters := orEmpty(g.view.Topic(g.group.Spec.DeadLetterTopic()))
 	letters, _ := g.view.Partition(choose(g, deadLetters.Partitions...))
-	letter := state.Position{Partition: letters.ID, Offset: max(letters.Next-topic.Offset(1+g.IntN(3)), 0)}
+	letter := topic.Position{Partition: letters.ID, Offset: max(letters.Next-topic.Offset(1+g.IntN(3)), 0)}
 	var parked []topic.Offset
 	for at := range cursor.Parked() {
 		parked = append(parked, at)
 	}
 
 	switch c := c.(type) {
-	case *state.AlterGroup:
-		c.Spec = choose(g, state.GroupSpec{Topics: c.Spec.Topics}, state.GroupSpec{DeadLetter: c.Spec.DeadLetter},
-			state.GroupSpec{MaxDeliver: 3}, c.Spec)
+	case *groupstate.AlterGroup:
+		c.Spec = choose(g, protocol.GroupSpec{Topics: c.Spec.Topics}, protocol.GroupSpec{DeadLetter: c.Spec.DeadLetter},
+			protocol.GroupSpec{MaxDeliver: 3}, c.Spec)
 		c.Reset = choose(g, nil, nil, nil, []string{"dead_letter"}, []string{"max_deliver"})
-	case *state.Lease:
+	case *groupstate.Lease:
 		c.Offset = unsettled
 		c.Attempt = cursor.Attempt(unsettled).Count + 1
-	case *state.Settlement:
-		c.Op = choose(g, state.SettleAck, state.SettleRetry, state.SettleDead, state.SettleDead, state.SettleRelease)
+	case *groupstate.Settlement:
+		c.Op = choose(g, groupstate.SettleAck, groupstate.SettleRetry, groupstate.SettleDead, groupstate.SettleDead,
+			groupstate.SettleRelease)
 		c.Offset = choose(g, unsettled, unsettled, unsettled, min(c.Offset, unsettled))
 		c.Count = min(c.Count, uint32(max(g.part.Next-c.Offset, 1)))
-		if c.Op == state.SettleDead || c.Op == state.SettleRelease {
+		if c.Op == groupstate.SettleDead || c.Op == groupstate.SettleRelease {
 			c.Count = 1
 		}
 		c.Attempt = cursor.Attempt(c.Offset).Count + 1
-		c.Skipped = state.SkipReason(g.IntN(4))
+		c.Skipped = groupstate.SkipReason(g.IntN(4))
 		c.DeadLetter.Target = choose(g, 0, letters.ID, letters.ID, letters.ID)
-	case *state.SettleAndPostpone:
-		c.Items[0].Op = state.SettlePostpone
-	case *state.ReplayItem:
+	case *groupstate.SettleAndPostpone:
+		c.Items[0].Op = groupstate.SettlePostpone
+	case *groupstate.ReplayItem:
 		c.DeadLetter = letter
 		if len(parked) > 0 && g.oneIn(2) {
 			c.Record.Offset = choose(g, parked...)
-			c.DeadLetter = state.Position{}
+			c.DeadLetter = topic.Position{}
 		}
-	case *state.Span:
-		c.Position = choose(g, letter, state.Position{Partition: g.part.ID, Offset: choose(g, parked...)})
-	case *state.PurgeDead:
+	case *groupstate.Span:
+		c.Position = choose(g, letter, topic.Position{Partition: g.part.ID, Offset: choose(g, parked...)})
+	case *groupstate.PurgeDead:
 		c.DeadLetter = deadLetters.Name
-	case *state.QueueRight:
+	case *groupstate.QueueRight:
 		c.Queue = choose(g, c.Queue, c.Queue, deadLetters.Incarnation)
 		c.Consumes = !g.oneIn(3)
-	case *state.AttachGroup:
+	case *groupstate.AttachGroup:
 		if g.group.ID == 0 || g.oneIn(3) {
 			c.Group = g.kafkaName
 			c.ID = 0
 		}
-	case *state.DetachGroup:
+	case *groupstate.DetachGroup:
 		c.Group = choose(g, g.groupName, g.kafkaName)
-	case *state.ReviewedGroup:
+	case *groupstate.ReviewedGroup:
 		c.Group = choose(g, g.groupName, g.kafkaName)
 		c.By = choose(g, g.view.GroupUsers(c.Group)...)
 	}
@@ -191,36 +210,36 @@ func (g *generator) fitGroup(c any) {
 func (g *generator) fitKafka(c any) {
 	member := choose(g, g.kafka.Members...)
 	switch c := c.(type) {
-	case *state.KafkaMember:
+	case *groupstate.KafkaMember:
 		c.InstanceID = choose(g, "", "", c.InstanceID)
 		c.Regex = choose(g, "", "jobs.*")
 		c.Away = g.oneIn(8)
 		c.Protocols = subscriptionOf([]string{string(g.topicName)}).Protocols
 		c.Assignment = choose(g, nil, binary.BigEndian.AppendUint64(slices.Clone(c.Protocols[0].Metadata), 1<<32))
 		c.Epoch = g.view.KafkaEpoch(g.kafkaName)
-		c.Owned = choose(g, nil, []state.OwnedPartition{{ID: g.part.ID, Epoch: max(c.Epoch-1, 0)}})
+		c.Owned = choose(g, nil, []groupstate.OwnedPartition{{ID: g.part.ID, Epoch: max(c.Epoch-1, 0)}})
 		c.Subscribed = choose(g, nil, c.Subscribed[:1])
-	case *state.KafkaGeneration:
+	case *groupstate.KafkaGeneration:
 		c.Generation = g.kafka.Generation + 1
-		c.ProtocolType = choose(g, state.ConsumerProtocol, state.ConsumerProtocol, "connect")
+		c.ProtocolType = choose(g, groupstate.ConsumerProtocol, groupstate.ConsumerProtocol, "connect")
 		c.Members = choose(g, nil, c.Members[:1], c.Members)
-	case *state.ChangeConsumers:
+	case *groupstate.ChangeConsumers:
 		c.Revision = g.kafka.Revision
 		c.Epoch = g.view.KafkaEpoch(g.kafkaName) + 1
 		c.Changed = choose(g, nil, c.Changed[:1], c.Changed[:1], c.Changed)
 		c.Removed = choose(g, nil, []string{member.ID}, []string{"id0", "id1", "id2"})
-	case *state.CommittedOffset:
+	case *groupstate.CommittedOffset:
 		c.Offset += choose[topic.Offset](g, 0, 0, 0, 100)
-	case *state.CommitOffsets:
+	case *groupstate.CommitOffsets:
 		c.Member = choose(g, member.ID, member.ID, "")
 		c.By = cmp.Or(member.Principal, g.by)
 		c.Generation = g.kafka.Generation
-		if g.kafka.Type == state.KafkaConsumerGroup {
+		if g.kafka.Type == groupstate.KafkaConsumerGroup {
 			c.Generation = max(member.Epoch-g.IntN(2), 0)
 		}
-	case *state.InitTransactions:
-		c.ProducerEpoch = choose(g, c.ProducerEpoch, state.ProducerEpoch{})
-	case *state.AbortTransaction:
+	case *txnstate.InitTransactions:
+		c.ProducerEpoch = choose(g, c.ProducerEpoch, txnstate.ProducerEpoch{})
+	case *txnstate.AbortTransaction:
 		c.ID = g.txnID
 		c.Index = g.txn.ChangedIndex
 	}
@@ -231,17 +250,17 @@ func (g *generator) fitStorage(c any) {
 	switch c := c.(type) {
 	case *state.RotateSegment:
 		c.Segment = g.view.Segment()
-	case *state.EndErase:
+	case *segmentstate.EndErase:
 		c.Index = g.view.Erasure().Index
-	case *state.Merge:
+	case *segmentstate.Merge:
 		g.fitMerge(c)
 	case *state.MarkClean:
 		c.Below[0].Offset = g.view.NextOffset(c.Below[0].Partition)
-	case *state.TierChange:
+	case *tierstate.TierChange:
 		g.fitTierChange(c)
 	case *state.ChangeTiers:
 		c.ID = tiering.ID
-	case *state.ChangeGCSnapshots:
+	case *tierstate.ChangeGCSnapshots:
 		c.ID = tiering.ID
 		c.Add.Index = choose(g, 0, g.view.Applied(), g.view.Applied())
 		c.Forget = []uint64{choose(g, tiering.GCSnapshots...).Index}
@@ -252,7 +271,7 @@ func (g *generator) fitStorage(c any) {
 	}
 }
 
-func (g *generator) fitMerge(c *state.Merge) {
+func (g *generator) fitMerge(c *segmentstate.Merge) {
 	layout := g.view.Layout()
 	if len(layout.Segments) == 0 {
 		return
@@ -260,7 +279,7 @@ func (g *generator) fitMerge(c *state.Merge) {
 
 	first := g.IntN(len(layout.Segments))
 	inputs := layout.Segments[first:min(first+1+g.IntN(2), len(layout.Segments))]
-	*c = state.Merge{Output: plan.ID{First: inputs[0].First, Last: inputs[len(inputs)-1].Last,
+	*c = segmentstate.Merge{Output: plan.ID{First: inputs[0].First, Last: inputs[len(inputs)-1].Last,
 		Generation: layout.Generation + 1}, EraseMs: choose(g, 0, c.EraseMs)}
 	if g.oneIn(6) { // a deletion
 		return
@@ -282,11 +301,12 @@ func (g *generator) fitMerge(c *state.Merge) {
 	}
 }
 
-func (g *generator) fitTierChange(c *state.TierChange) {
+func (g *generator) fitTierChange(c *tierstate.TierChange) {
 	link := c.Objects[0]
-	*c = state.TierChange{Partition: g.part.ID, Key: state.TierKey{1}, Low: g.part.Low, Bytes: 100, FirstMs: c.FirstMs}
+	*c = tierstate.TierChange{Partition: g.part.ID, Key: tierstate.TierKey{1}, Low: g.part.Low, Bytes: 100,
+		FirstMs: c.FirstMs}
 
-	var last state.TierLink
+	var last tierstate.TierLink
 	if tier := g.part.Tier; tier != nil {
 		last = tier.Links[len(tier.Links)-1]
 		c.Before = tier.End
@@ -298,7 +318,7 @@ func (g *generator) fitTierChange(c *state.TierChange) {
 		}
 	}
 
-	for at := g.part.Local(); at < g.view.Stable(g.part.ID) && len(c.Objects) < state.TierObjectsMax; at = link.Next {
+	for at := g.part.Local(); at < g.view.Stable(g.part.ID) && len(c.Objects) < tierstate.TierObjectsMax; at = link.Next {
 		link.Number = last.Number + 1
 		link.Base = at
 		link.Next = min(at+choose[topic.Offset](g, 1, 1, 3), g.view.Stable(g.part.ID))
@@ -310,26 +330,26 @@ func (g *generator) fitTierChange(c *state.TierChange) {
 
 // fitImport restores the scene's topic as it was before its last removal.
 func (g *generator) fitImport(c any) {
-	before := cmp.Or(g.removed[g.topicName], g.view)
+	before := cmp.Or(g.removed[g.topicName], &g.view.GroupView)
 	source := orEmpty(before.Topic(g.topicName))
-	imp := cmp.Or(g.view.Import(g.topicName), &state.Import{})
-	target := cmp.Or(g.view.TopicByIncarnation(imp.ID), &state.Topic{})
+	imp := cmp.Or(g.view.Import(g.topicName), &importstate.Import{})
+	target := cmp.Or(g.view.TopicByIncarnation(imp.ID), &topicstate.Topic{})
 
 	switch c := c.(type) {
 	case *state.BeginImport:
-		c.Source = state.ImportSource{Cluster: before.ClusterID(), Index: before.Applied(), Topic: g.topicName}
+		c.Source = importstate.ImportSource{Cluster: g.view.ClusterID(), Index: before.Applied(), Topic: g.topicName}
 		c.Spec = source.Spec
 		c.CreatedMs = source.CreatedMs
 		c.AddedMs = slices.Clone(source.AddedMs)
 		c.Ranges = nil
 		for _, id := range source.Partitions {
 			p, _ := before.Partition(id)
-			c.Ranges = append(c.Ranges, state.OffsetRange{From: p.Low, End: p.Next})
+			c.Ranges = append(c.Ranges, topic.OffsetRange{From: p.Low, End: p.Next})
 		}
 		if c.Ranges == nil {
-			c.Ranges = []state.OffsetRange{{From: 1, End: 3}}
+			c.Ranges = []topic.OffsetRange{{From: 1, End: 3}}
 		}
-	case *state.StagePositions:
+	case *groupstate.StagePositions:
 		c.Import = imp.ID
 		c.By = imp.By
 		chunks := before.ExportPositions(source, g.removed, g.groupName)
@@ -354,7 +374,8 @@ func (g *generator) fitImport(c any) {
 		c.By = imp.By
 		c.Spec = source.Spec
 		denied := choose(g, "", "", "", "", g.groupName)
-		offsets, err := g.view.PlanRestoredOffsets(imp.ID, imp.Name, func(group topic.Name) bool { return group != denied })
+		offsets, err := g.view.PlanRestoredOffsets(imp.ID, imp.Name, g.view.LeastMemory(),
+			func(group topic.Name) bool { return group != denied })
 		if err == nil { // Otherwise the random terms stay, and the command is refused.
 			c.Terms = offsets.Terms
 			c.Terms.AllowOthers = g.oneIn(2)
@@ -385,36 +406,36 @@ func (g *generator) importedBatches(next, end topic.Offset) []byte {
 }
 
 func (g *generator) fitCertificate(c any) {
-	token := cmp.Or(choose(g, slices.Collect(g.view.Tokens("", g.nowMs))...), &state.Token{})
+	token := cmp.Or(choose(g, slices.Collect(g.view.Tokens("", g.nowMs))...), &certstate.Token{})
 	switch c := c.(type) {
-	case *state.Token:
+	case *certstate.Token:
 		c.Hash[1] = byte(g.IntN(50))
 		c.Used = false
 		c.Removed = false
-	case *state.RemoveToken:
+	case *certstate.RemoveToken:
 		c.Hash = choose(g, token.Hash, c.Hash)
-	case *state.IssueCertificate:
+	case *certstate.IssueCertificate:
 		n := g.unique()
 		c.Certificate = certificate(n, n)
 		c.Certificate.ExpiresMs = g.nowMs + choose[int64](g, 10_000, dayMs)
 		if token.Principal != "" && !g.oneIn(3) { // an enrollment
 			c.Certificate.Principal = token.Principal
 			c.Token = token.Hash
-			c.Previous = state.Certificate{}
+			c.Previous = certstate.Certificate{}
 			return
 		}
 		c.Certificate.Principal = c.Previous.Principal
 		c.Certificate.Serial = fmt.Sprintf("%.24s%016x", c.Previous.Serial, n)
-	case *state.Revocation:
+	case *certstate.Revocation:
 		cert := g.issuedCertificate()
-		*c = choose(g, state.Revocation{Kind: state.RevokeSerial, Value: cert.Serial, Issuer: cert.Issuer},
-			state.Revocation{Kind: state.RevokeSPKI, Value: cert.SPKI},
-			state.Revocation{Kind: state.RevokeIdentity, Value: choose(g, "spiffe://x/c", "spiffe://x/d")})
-	case *state.Revoke:
+		*c = choose(g, certstate.Revocation{Kind: protocol.RevokeSerial, Value: cert.Serial, Issuer: cert.Issuer},
+			certstate.Revocation{Kind: protocol.RevokeSPKI, Value: cert.SPKI},
+			certstate.Revocation{Kind: protocol.RevokeIdentity, Value: choose(g, "spiffe://x/c", "spiffe://x/d")})
+	case *certstate.Revoke:
 		if listed := g.view.Revocations(); c.Remove && len(listed) > 0 {
 			c.Entry = choose(g, listed...)
 		}
-	case *state.RevokeSince:
+	case *certstate.RevokeSince:
 		c.SinceMs = choose(g, 0, c.SinceMs)
 		c.UndoMs = choose(g, 0, g.nowMs)
 	}
@@ -429,17 +450,17 @@ func (g *generator) fitCluster(c any) {
 		if g.flooding {
 			c.ToMs = g.nowMs + int64(g.unique())
 		}
-	case *state.SetPolicy:
+	case *policystate.SetPolicy:
 		c.Expect = g.view.Policy().Version
-	case *state.SetMemory:
-		c.Bytes = choose[uint64](g, 0, 0, state.MemoryBytesFull, state.MemoryBytesFull, 7<<30, 4<<30)
+	case *memberstate.SetMemory:
+		c.Bytes = choose[uint64](g, 0, 0, apply.MemoryBytesFull, apply.MemoryBytesFull, 7<<30, 4<<30)
 		if g.flooding {
 			c.Bytes = 1 // the least memory that counts
 		}
-	case *state.SetMember:
+	case *memberstate.SetMember:
 		known, _ := g.view.Member(g.node)
 		c.Member.Disk = cmp.Or(known.Disk, c.Member.Disk)
-	case *state.SetTicketKey:
+	case *memberstate.SetTicketKey:
 		c.Number = g.view.TicketNumber() + 1
 		known, _ := g.view.Member(g.node)
 		c.Copies = c.Copies[:1]

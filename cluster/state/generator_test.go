@@ -10,6 +10,11 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -78,27 +83,27 @@ type generator struct {
 	story         scene    // the scene of the current workflow
 	onDeadLetters bool     // The workflow has turned to the dead-letter topic.
 	sent          [][]byte
-	batches       map[string]batch.Meta      // the last batch of each producer and partition, by windowKey
-	removed       map[topic.Name]*state.View // the state before each topic's last removal
-	staged        map[topic.Incarnation]int  // how many chunks of positions each import was sent
+	batches       map[string]batch.Meta                // the last batch of each producer and partition, by windowKey
+	removed       map[topic.Name]*groupstate.GroupView // the state before each topic's last removal
+	staged        map[topic.Incarnation]int            // how many chunks of positions each import was sent
 
 	// The current command's scene, and its objects. Missing objects are empty, never nil.
 	scene
 	view  *state.View
-	topic *state.Topic
-	part  state.Partition
-	group *state.Group
-	kafka *state.KafkaGroup
-	txn   *state.Transaction
+	topic *topicstate.Topic
+	part  topicstate.Partition
+	group *groupstate.Group
+	kafka *groupstate.KafkaGroup
+	txn   *txnstate.Transaction
 }
 
 func newGenerator(seed uint64) *generator {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 1)), nowMs: 1_700_000_000_000, types: map[string]reflect.Type{},
-		batches: map[string]batch.Meta{}, removed: map[topic.Name]*state.View{},
+		batches: map[string]batch.Meta{}, removed: map[topic.Name]*groupstate.GroupView{},
 		staged: map[topic.Incarnation]int{}}
 
-	publishes := []reflect.Type{reflect.TypeFor[state.Publish](), reflect.TypeFor[state.PlainPublish](),
-		reflect.TypeFor[state.Produce](), reflect.TypeFor[state.Schedule]()}
+	publishes := []reflect.Type{reflect.TypeFor[producerstate.Publish](), reflect.TypeFor[producerstate.PlainPublish](),
+		reflect.TypeFor[producerstate.Produce](), reflect.TypeFor[state.Schedule]()}
 	for _, t := range append(state.CommandTypes(), publishes...) {
 		g.types[t.Name()] = t
 	}
@@ -252,11 +257,11 @@ func (g *generator) command(name string, s scene) []byte {
 	}
 
 	switch c := c.Interface().(type) {
-	case *state.Publish:
+	case *producerstate.Publish:
 		return state.AppendPublish(nil, c)
-	case *state.PlainPublish:
+	case *producerstate.PlainPublish:
 		return state.AppendPlainPublish(nil, c)
-	case *state.Produce:
+	case *producerstate.Produce:
 		return state.AppendProduce(nil, c)
 	case *state.Schedule:
 		return state.AppendSchedule(nil, c)
@@ -267,7 +272,7 @@ func (g *generator) command(name string, s scene) []byte {
 }
 
 // observe learns from an entry's effects what no later view shows: sequence numbers and removed topics.
-func (g *generator) observe(e *state.Effects) error {
+func (g *generator) observe(e *apply.Effects) error {
 	for _, a := range e.Appends {
 		var b batch.Batch
 		if _, err := batch.Parse(a.Raw, &b); err != nil {
@@ -278,7 +283,7 @@ func (g *generator) observe(e *state.Effects) error {
 
 	for _, id := range e.Dropped {
 		if p, existed := g.view.Partition(id); existed {
-			g.removed[p.Topic] = g.view
+			g.removed[p.Topic] = &g.view.GroupView
 		}
 	}
 	return nil

@@ -1,140 +1,33 @@
 package state
 
 import (
-	"math"
-
-	"github.com/waxwing-mq/waxwing/internal/codec"
-	"github.com/waxwing-mq/waxwing/protocol"
-	"github.com/waxwing-mq/waxwing/protocol/setting"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 )
 
-// GroupID identifies one creation of a group; ids are never reused.
-type GroupID uint64
-
-// GroupSpec holds the settings of a group. In the state, their defaults are filled in and the filters are sorted.
-type GroupSpec = protocol.GroupSpec
-
-// DelayMsMax is the longest delay of a delivery: a year.
-const DelayMsMax = 365 * 24 * 3_600_000
-
-// Group is one consumer group. It never changes: altering a group makes a new value.
-type Group struct {
-	Name         topic.Name
-	ID           GroupID
-	CreatedMs    int64 // log time, unix ms
-	CreatedBy    string
-	DeadLetterBy string    // the identity that last chose the dead-letter topic or the consumed topics
-	Spec         GroupSpec // read-only
-	Paused       bool      // Nothing is delivered while this is set.
-	Resets       uint64    // counts the resets; a delivery from before a reset cannot be settled
-
-	// RestoredBy has the other identities that have brought the group back since DeadLetterBy made its choice. That name
-	// is only their word, so dead letters need their rights, too. It is read-only.
-	RestoredBy []string
+func (m *Machine) onAlterAttachedGroup(c *groupstate.AlterAttachedGroup, e *apply.Effects) apply.Result {
+	newTopics, r := m.groups.Alter(c, e)
+	if newTopics {
+		m.topics.NextGeneration(topicstate.TopicChange{})
+	}
+	return r
 }
 
-// matcherOf returns s.Matches in a form that is cheaper for many names.
-func matcherOf(s *GroupSpec) func(topic.Name) bool {
-	set := topic.NewSet(s.Topics)
-	return func(name topic.Name) bool { return !isInternal(name) && set.Match(name) }
+func (m *Machine) onPurgeDead(c *groupstate.PurgeDead, e *apply.Effects) apply.Result {
+	trims, r := m.groups.PurgeDead(c)
+	m.onTrim(&Trim{Offsets: trims}, e)
+	return r
 }
 
-// Position is an offset in a partition.
-type Position struct {
-	Partition topic.PartitionID
-	Offset    topic.Offset
+// PruneGroup is a DeleteGroup that the archive shows under another name. The restore of a topic that the same identity
+// has removed before it brings the group back (docs/internals/recovery.md).
+type PruneGroup struct{ groupstate.DeleteGroup }
+
+func (k *checker) checkPruneGroup(c *PruneGroup) (*groupstate.Group, apply.Result) {
+	return k.groups.CheckDeleteGroup(&c.DeleteGroup)
 }
 
-func (p *Position) fields(f *codec.Fields) {
-	codec.Uint(f, &p.Partition)
-	codec.UintMax(f, &p.Offset, math.MaxInt64)
-}
-
-// PositionsMax is the most positions of one command.
-const PositionsMax = 10_000
-
-// GroupStart says where a new group starts in existing partitions. Values are stable for ever.
-type GroupStart uint8
-
-// Starts of groups.
-const (
-	StartAtPositions GroupStart = 0 // at CreateGroup.Starts, and at offset 0 in partitions that it does not list
-	StartAtEnd       GroupStart = 1 // after the last record
-	StartAtEarliest  GroupStart = 2 // at the first readable record
-)
-
-// CreateGroup creates a group. If a group with the same name and settings exists, the command succeeds. Partitions that
-// are created later are consumed from offset 0.
-type CreateGroup struct {
-	Name      topic.Name
-	Spec      GroupSpec
-	Start     GroupStart
-	Starts    []Position // used only with StartAtPositions
-	By        string
-	GroupsMax uint64 // the proposing node's limit on groups; with 0, only the machine's limit applies
-}
-
-func (c *CreateGroup) fields(f *codec.Fields) {
-	codec.Str(f, &c.Name, topic.MaxBytes)
-	setting.Group.Fields(f, &c.Spec, nil)
-	codec.UintMax(f, &c.Start, uint64(StartAtEarliest))
-	codec.Packed(f, &c.Starts, PositionsMax, (*Position).fields)
-	codec.Str(f, &c.By, principalBytesMax)
-	codec.Uint(f, &c.GroupsMax)
-}
-
-// AlterGroup changes settings as protocol.GroupAlter does.
-type AlterGroup struct {
-	Name  topic.Name
-	Spec  GroupSpec
-	Reset []string
-	By    string
-}
-
-func (c *AlterGroup) fields(f *codec.Fields) {
-	codec.Str(f, &c.Name, topic.MaxBytes)
-	setting.Group.Fields(f, &c.Spec, &c.Reset)
-	codec.Str(f, &c.By, principalBytesMax)
-}
-
-// PauseGroup stops the deliveries of a group, or resumes them.
-type PauseGroup struct {
-	Name   topic.Name
-	Paused bool
-	By     string
-}
-
-func (c *PauseGroup) fields(f *codec.Fields) {
-	codec.Str(f, &c.Name, topic.MaxBytes)
-	f.Bool(&c.Paused)
-	codec.Str(f, &c.By, principalBytesMax)
-}
-
-// ResetGroup moves a group to other positions, backward or forward, and forgets what it knew about those partitions.
-type ResetGroup struct {
-	Name   topic.Name
-	ID     GroupID
-	Resets uint64 // Group.Resets at the time when the positions were chosen
-	Starts []Position
-	By     string
-}
-
-func (c *ResetGroup) fields(f *codec.Fields) {
-	codec.Str(f, &c.Name, topic.MaxBytes)
-	codec.Uint(f, &c.ID)
-	codec.Uint(f, &c.Resets)
-	codec.Packed(f, &c.Starts, PositionsMax, (*Position).fields)
-	codec.Str(f, &c.By, principalBytesMax)
-}
-
-// DeleteGroup removes a group and its cursors.
-type DeleteGroup struct {
-	Name topic.Name
-	By   string
-}
-
-func (c *DeleteGroup) fields(f *codec.Fields) {
-	codec.Str(f, &c.Name, topic.MaxBytes)
-	codec.Str(f, &c.By, principalBytesMax)
+func (m *Machine) onPruneGroup(c *PruneGroup, e *apply.Effects) apply.Result {
+	return m.groups.DeleteGroup(&c.DeleteGroup, e)
 }

@@ -4,32 +4,34 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 func TestAReleaseMarksAStartedRecordFromVersion4(t *testing.T) {
-	l := newLog(t, state.Limits{})
+	l := newLog(t, apply.Limits{})
 	l.apply(state.Encode(&state.Init{ClusterID: "first", Number: 1, Version: 3}))
 	id := l.create("a", 1)[0]
 	l.apply(publish(id, "p", 1, 0, 0, 10))
-	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("a"), By: "p"}))
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateGroup{Name: "g", Spec: groupSpec("a"), By: "p"}))
 	g, _ := l.m.View().Group("g")
 
-	settle := func(op state.SettleOp, at topic.Offset, attempt uint64) {
-		item := state.Settlement{Op: op, Partition: id, Offset: at, Count: 1, Attempt: attempt}
-		l.want(state.StatusOK, state.Encode(&state.Settle{Group: "g", ID: g.ID, Items: []state.Settlement{item}}))
+	settle := func(op groupstate.SettleOp, at topic.Offset, attempt uint64) {
+		item := groupstate.Settlement{Op: op, Partition: id, Offset: at, Count: 1, Attempt: attempt}
+		l.want(apply.StatusOK, state.Encode(&groupstate.Settle{Group: "g", ID: g.ID, Items: []groupstate.Settlement{item}}))
 	}
 
-	settle(state.SettleRelease, 0, 1) // before the upgrade
+	settle(groupstate.SettleRelease, 0, 1) // before the upgrade
 	l.apply(state.Encode(&state.FinalizeUpgrade{Version: format.Latest}))
-	settle(state.SettleRelease, 1, 0) // never started
-	settle(state.SettleRelease, 2, 1)
-	settle(state.SettleRelease, 3, 1)
-	settle(state.SettleAck, 3, 0)
-	settle(state.SettleRelease, 3, 1) // too late
+	settle(groupstate.SettleRelease, 1, 0) // never started
+	settle(groupstate.SettleRelease, 2, 1)
+	settle(groupstate.SettleRelease, 3, 1)
+	settle(groupstate.SettleAck, 3, 0)
+	settle(groupstate.SettleRelease, 3, 1) // too late
 
-	restored, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint())))
+	restored, err := state.Restore(apply.Limits{}, from(encoded(l.m.Checkpoint())))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,23 +4,26 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
 func TestPostponementsAreCountedOnceAndSaved(t *testing.T) {
-	l := newLog(t, state.Limits{OneGroupBytes: 1000})
+	l := newLog(t, apply.Limits{OneGroupBytes: 1000})
 	l.apply(state.Encode(&state.Init{ClusterID: "first", Number: 1, Version: format.First}))
 	id := l.create("a", 1)[0]
 	l.apply(publish(id, "p", 1, 0, 0, 100))
-	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("a"), By: "p"}))
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateGroup{Name: "g", Spec: groupSpec("a"), By: "p"}))
 	g, _ := l.m.View().Group("g")
 
-	settle := func(op state.SettleOp, delivery uint64, count uint32) *state.SettleAndPostpone {
-		item := state.Settlement{Op: op, Partition: id, Count: count, Attempt: delivery}
-		return &state.SettleAndPostpone{Settle: state.Settle{Group: "g", ID: g.ID, Items: []state.Settlement{item}}}
+	settle := func(op groupstate.SettleOp, delivery uint64, count uint32) *groupstate.SettleAndPostpone {
+		item := groupstate.Settlement{Op: op, Partition: id, Count: count, Attempt: delivery}
+		return &groupstate.SettleAndPostpone{Settle: groupstate.Settle{Group: "g", ID: g.ID,
+			Items: []groupstate.Settlement{item}}}
 	}
 
-	first := settle(state.SettlePostpone, 1, 1)
+	first := settle(groupstate.SettlePostpone, 1, 1)
 	if state.Check(state.Encode(&first.Settle)) == nil {
 		t.Error("the command of 0.1.0 accepts a postponement")
 	}
@@ -29,19 +32,19 @@ func TestPostponementsAreCountedOnceAndSaved(t *testing.T) {
 	}
 
 	l.apply(state.Encode(&state.FinalizeUpgrade{Version: format.Latest}))
-	for _, cmd := range []*state.SettleAndPostpone{
+	for _, cmd := range []*groupstate.SettleAndPostpone{
 		first,
 		first,
-		settle(state.SettleRetry, 2, 1),
-		settle(state.SettlePostpone, 2, 1), // too late
-		settle(state.SettlePostpone, 3, 1),
-		settle(state.SettleRetry, 3, 1), // too late
+		settle(groupstate.SettleRetry, 2, 1),
+		settle(groupstate.SettlePostpone, 2, 1), // too late
+		settle(groupstate.SettlePostpone, 3, 1),
+		settle(groupstate.SettleRetry, 3, 1), // too late
 	} {
-		l.want(state.StatusOK, state.Encode(cmd))
+		l.want(apply.StatusOK, state.Encode(cmd))
 	}
-	l.want(state.StatusLimit, state.Encode(settle(state.SettlePostpone, 4, 100)))
+	l.want(apply.StatusLimit, state.Encode(settle(groupstate.SettlePostpone, 4, 100)))
 
-	restored, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint())))
+	restored, err := state.Restore(apply.Limits{}, from(encoded(l.m.Checkpoint())))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -15,26 +18,27 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-func groupSpec(topics ...string) state.GroupSpec {
-	return state.GroupSpec{Topics: topics, AckWait: 30 * time.Second}
+func groupSpec(topics ...string) protocol.GroupSpec {
+	return protocol.GroupSpec{Topics: topics, AckWait: 30 * time.Second}
 }
 
 // settlement reads one settlement: "ack|retry|dead PARTITION OFFSET [count=N attempt=N delay=N reason=S target=P]".
-func (s *scenarioRun) settlement(a args) state.Settlement {
+func (s *scenarioRun) settlement(a args) groupstate.Settlement {
 	off, err := strconv.ParseInt(a.pos[3], 10, 64)
 	if err != nil {
 		s.t.Fatal(err)
 	}
 
-	item := state.Settlement{Op: map[string]state.SettleOp{"ack": state.SettleAck, "retry": state.SettleRetry,
-		"dead": state.SettleDead}[a.pos[1]],
+	item := groupstate.Settlement{Op: map[string]groupstate.SettleOp{"ack": groupstate.SettleAck,
+		"retry": groupstate.SettleRetry,
+		"dead":  groupstate.SettleDead}[a.pos[1]],
 		Partition: s.parts[a.pos[2]], Offset: topic.Offset(off), Count: uint32(a.num("count", 1)),
 		Attempt: a.num("attempt", 0), DelayMs: a.num("delay", 0)}
-	if item.Op != state.SettleDead {
+	if item.Op != groupstate.SettleDead {
 		return item
 	}
 
-	item.DeadLetter = &state.DeadLetter{Reason: a.text("reason", "")}
+	item.DeadLetter = &groupstate.DeadLetter{Reason: a.text("reason", "")}
 	if target, ok := a.vals["target"]; ok {
 		records, info := blob(1, "dead")
 		item.DeadLetter.Target = s.parts[target]
@@ -49,7 +53,7 @@ func (s *scenarioRun) settlement(a args) state.Settlement {
 
 // group handles the lines about groups.
 func (s *scenarioRun) group(name string, a args) []byte {
-	spec := state.GroupSpec{AckWait: codec.DurationOf(a.num("wait", 30_000)), MaxDeliver: a.num("max", 0),
+	spec := protocol.GroupSpec{AckWait: codec.DurationOf(a.num("wait", 30_000)), MaxDeliver: a.num("max", 0),
 		DeadLetter: a.text("dead", ""), MaxInFlight: a.num("flight", 0)}
 	if text, ok := a.vals["filters"]; ok {
 		for pair := range strings.SplitSeq(text, ",") {
@@ -65,40 +69,40 @@ func (s *scenarioRun) group(name string, a args) []byte {
 	switch name {
 	case "group":
 		return state.Encode(
-			&state.CreateGroup{Name: topic.Name(a.pos[0]), Spec: spec, Starts: s.positions(a), By: "test"})
+			&groupstate.CreateGroup{Name: topic.Name(a.pos[0]), Spec: spec, Starts: s.positions(a), By: "test"})
 	case "altergroup":
 		if paused, ok := a.vals["paused"]; ok {
-			return state.Encode(&state.PauseGroup{Name: topic.Name(a.pos[0]), Paused: paused == "yes"})
+			return state.Encode(&groupstate.PauseGroup{Name: topic.Name(a.pos[0]), Paused: paused == "yes"})
 		}
 		spec.AckWait = codec.DurationOf(a.num("wait", 0))
-		return state.Encode(&state.AlterGroup{Name: topic.Name(a.pos[0]), Spec: spec, By: "test",
+		return state.Encode(&groupstate.AlterGroup{Name: topic.Name(a.pos[0]), Spec: spec, By: "test",
 			Reset: given(a, map[string]string{"max": "max_deliver", "dead": "dead_letter"})})
 	case "reset":
 		return state.Encode(
-			&state.ResetGroup{Name: topic.Name(a.pos[0]), ID: state.GroupID(a.num("id", 1)), Resets: a.num("resets", 0),
+			&groupstate.ResetGroup{Name: topic.Name(a.pos[0]), ID: topic.GroupID(a.num("id", 1)), Resets: a.num("resets", 0),
 				Starts: s.positions(a), By: "test"})
 	case "replay":
 		return state.Encode(
-			&state.ReplayDead{Group: topic.Name(a.pos[0]), ID: state.GroupID(a.num("id", 1)), By: "test",
-				Items: []state.ReplayItem{
+			&groupstate.ReplayDead{Group: topic.Name(a.pos[0]), ID: topic.GroupID(a.num("id", 1)), By: "test",
+				Items: []groupstate.ReplayItem{
 					{Record: s.place(a, a.pos[1]), DeadLetter: s.place(a, a.text("letter", ""))}}})
 	case "purge":
 		return state.Encode(
-			&state.PurgeDead{Group: topic.Name(a.pos[0]), ID: state.GroupID(a.num("id", 1)),
+			&groupstate.PurgeDead{Group: topic.Name(a.pos[0]), ID: topic.GroupID(a.num("id", 1)),
 				DeadLetter: topic.Name(a.text("letters", "")), By: "test",
-				Items: []state.Span{{Position: s.place(a, a.pos[1]), Count: a.num("count", 1)}}})
+				Items: []groupstate.Span{{Position: s.place(a, a.pos[1]), Count: a.num("count", 1)}}})
 	case "rmgroup":
-		return state.Encode(&state.DeleteGroup{Name: topic.Name(a.pos[0]), By: "test"})
+		return state.Encode(&groupstate.DeleteGroup{Name: topic.Name(a.pos[0]), By: "test"})
 	}
 
-	c := state.Settle{Group: topic.Name(a.pos[0]), ID: state.GroupID(a.num("id", 1)), Resets: a.num("resets", 0),
+	c := groupstate.Settle{Group: topic.Name(a.pos[0]), ID: topic.GroupID(a.num("id", 1)), Resets: a.num("resets", 0),
 		By: "member", SPKI: [32]byte{9}, PolicyVersion: 5}
 	c.Items = append(c.Items, s.settlement(a))
 	return state.Encode(&c)
 }
 
 // positions reads "at=orders/0:5,orders/1:7".
-func (s *scenarioRun) positions(a args) (list []state.Position) {
+func (s *scenarioRun) positions(a args) (list []topic.Position) {
 	if a.vals["at"] == "" {
 		return nil
 	}
@@ -109,16 +113,16 @@ func (s *scenarioRun) positions(a args) (list []state.Position) {
 }
 
 // place reads "orders/0:5"; "" is none.
-func (s *scenarioRun) place(a args, word string) state.Position {
+func (s *scenarioRun) place(a args, word string) topic.Position {
 	if word == "" {
-		return state.Position{}
+		return topic.Position{}
 	}
 	part, off, _ := strings.Cut(word, ":")
 	n, err := strconv.ParseInt(off, 10, 64)
 	if err != nil {
 		a.t.Fatal(err)
 	}
-	return state.Position{Partition: s.parts[part], Offset: topic.Offset(n)}
+	return topic.Position{Partition: s.parts[part], Offset: topic.Offset(n)}
 }
 
 // cursor describes what a group knows of a partition.
@@ -135,7 +139,7 @@ func (s *scenarioRun) cursor(a args) string {
 	return fmt.Sprintf("paused=%v resets=%d %s", g.Paused, g.Resets, describeCursor(c))
 }
 
-func describeCursor(c *state.Cursor) string {
+func describeCursor(c *groupstate.Cursor) string {
 	var w strings.Builder
 	fmt.Fprintf(&w, "floor=%d lost=%d retries=%d dead=%d", c.AckFloor, c.Lost, c.Retries, c.Dead)
 	for from, end := range c.SettledAbove() {
@@ -158,22 +162,23 @@ func describeCursor(c *state.Cursor) string {
 
 // TestDeadLetter: one entry settles a dead record and appends it once, with its origin, to the dead-letter topic.
 func TestDeadLetter(t *testing.T) {
-	l := newLog(t, state.Limits{})
+	l := newLog(t, apply.Limits{})
 	from, to := l.create("orders", 1)[0], l.create("dead", 1)[0]
 	l.apply(publish(from, "w", 1, 0, 0, 3))
 	spec := groupSpec("orders")
 	spec.DeadLetter = "dead"
-	l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: spec, By: "test"}))
+	l.apply(state.Encode(&groupstate.CreateGroup{Name: "g", Spec: spec, By: "test"}))
 	records, info := blob(1, "poison")
 	origin := batch.Origin{Topic: "orders", Partition: 0, Offset: 1, TimeMs: 900, Publisher: "w", SPKI: [32]byte{7}}
 	cmd := state.Encode(
-		&state.Settle{Group: "g", ID: 1, By: "member", SPKI: [32]byte{9}, PolicyVersion: 5, Items: []state.Settlement{
-			{Op: state.SettleDead, Partition: from, Offset: 1, Count: 1, Attempt: 4,
-				DeadLetter: &state.DeadLetter{Reason: "bad total", Target: to, Info: info, Origin: origin,
-					Records: records}}}})
+		&groupstate.Settle{Group: "g", ID: 1, By: "member", SPKI: [32]byte{9}, PolicyVersion: 5,
+			Items: []groupstate.Settlement{
+				{Op: groupstate.SettleDead, Partition: from, Offset: 1, Count: 1, Attempt: 4,
+					DeadLetter: &groupstate.DeadLetter{Reason: "bad total", Target: to, Info: info, Origin: origin,
+						Records: records}}}})
 
 	for i, r := range l.apply(cmd, cmd) {
-		if r.Status != state.StatusOK {
+		if r.Status != apply.StatusOK {
 			t.Fatalf("settle %d: %+v", i, r)
 		}
 	}
@@ -201,10 +206,10 @@ func TestDeadLetter(t *testing.T) {
 
 // TestGroupsWhileApplying: a view is read while the bitmaps behind it change (for the race detector).
 func TestGroupsWhileApplying(t *testing.T) {
-	l := newLog(t, state.Limits{})
+	l := newLog(t, apply.Limits{})
 	part := l.create("t", 1)[0]
 	rounds := uint64(suite.Pick(300, 1_000, 30_000))
-	l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
+	l.apply(state.Encode(&groupstate.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 	l.apply(publish(part, "p", 1, 0, 0, 1))
 	done := make(chan error, 1)
 
@@ -224,9 +229,9 @@ func TestGroupsWhileApplying(t *testing.T) {
 	}()
 
 	for i := range rounds {
-		ack := state.Settlement{Op: state.SettleAck, Partition: part, Offset: topic.Offset(2*i + 1), Count: 1}
+		ack := groupstate.Settlement{Op: groupstate.SettleAck, Partition: part, Offset: topic.Offset(2*i + 1), Count: 1}
 		l.apply(publish(part, "p", 1, 0, 2*i+1, 2),
-			state.Encode(&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{ack}}))
+			state.Encode(&groupstate.Settle{Group: "g", ID: 1, Items: []groupstate.Settlement{ack}}))
 	}
 
 	if err := <-done; err != nil {
@@ -239,16 +244,16 @@ func TestGroupsWhileApplying(t *testing.T) {
 func TestFloorAtBlocks(t *testing.T) {
 	const block = 1 << 16
 	for _, end := range []topic.Offset{block - 1, block, block + 1, 2 * block, 2*block + 1} {
-		l := newLog(t, state.Limits{})
+		l := newLog(t, apply.Limits{})
 		part := l.create("t", 1)[0]
 		for seq := range uint64(5) {
 			l.apply(publish(part, "p", 1, 0, seq*30_000, 30_000))
 		}
 
-		l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
-		for _, ack := range []state.Settlement{{Offset: 1, Count: uint32(end - 1)}, {Offset: 0, Count: 1}} {
-			ack.Op, ack.Partition = state.SettleAck, part
-			l.apply(state.Encode(&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{ack}}))
+		l.apply(state.Encode(&groupstate.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
+		for _, ack := range []groupstate.Settlement{{Offset: 1, Count: uint32(end - 1)}, {Offset: 0, Count: 1}} {
+			ack.Op, ack.Partition = groupstate.SettleAck, part
+			l.apply(state.Encode(&groupstate.Settle{Group: "g", ID: 1, Items: []groupstate.Settlement{ack}}))
 		}
 
 		if c, _ := l.m.View().Cursor(1, part); c.AckFloor != end || c.SettledCount() != 0 {
@@ -259,21 +264,21 @@ func TestFloorAtBlocks(t *testing.T) {
 
 // manyGroups is a machine in which n groups consume one topic of ten records, and have settled every second one.
 func manyGroups(t testing.TB, n int) *log {
-	l := newLog(t, state.Limits{})
+	l := newLog(t, apply.Limits{})
 	part := l.create("t", 1)[0]
 	l.apply(publish(part, "p", 1, 0, 0, 10))
 	for i := range n {
-		items := make([]state.Settlement, 0, 4)
+		items := make([]groupstate.Settlement, 0, 4)
 		for at := 1; at < 8; at += 2 {
 			items = append(items,
-				state.Settlement{Op: state.SettleAck, Partition: part, Offset: topic.Offset(at), Count: 1})
+				groupstate.Settlement{Op: groupstate.SettleAck, Partition: part, Offset: topic.Offset(at), Count: 1})
 		}
 
 		name := topic.Name(fmt.Sprintf("group.number.%d", i))
 		for _, r := range l.apply(state.Encode(
-			&state.CreateGroup{Name: name, Spec: groupSpec("t"), By: "spiffe://example.org/client/maker"}),
-			state.Encode(&state.Settle{Group: name, ID: state.GroupID(i + 1), Items: items})) {
-			if r.Status != state.StatusOK {
+			&groupstate.CreateGroup{Name: name, Spec: groupSpec("t"), By: "spiffe://example.org/client/maker"}),
+			state.Encode(&groupstate.Settle{Group: name, ID: topic.GroupID(i + 1), Items: items})) {
+			if r.Status != apply.StatusOK {
 				t.Fatal(r)
 			}
 		}
@@ -291,10 +296,10 @@ func TestManyGroups(t *testing.T) {
 		seq, at := uint64(10), topic.Offset(0)
 		return testing.AllocsPerRun(20, func() {
 			l.apply(publish(1, "p", 1, 0, seq, 1),
-				state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: 1, Low: at}}}),
+				state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: 1, Low: at}}}),
 				state.Encode(
-					&state.Settle{Group: "group.number.5", ID: 6,
-						Items: []state.Settlement{{Op: state.SettleAck, Partition: 1, Offset: at, Count: 1}}}))
+					&groupstate.Settle{Group: "group.number.5", ID: 6,
+						Items: []groupstate.Settlement{{Op: groupstate.SettleAck, Partition: 1, Offset: at, Count: 1}}}))
 			seq++
 			at++
 		})
@@ -326,20 +331,20 @@ func TestManyGroups(t *testing.T) {
 // records.
 func TestGroupsOutliveTopics(t *testing.T) {
 	for n := range uint32(16) {
-		l := newLog(t, state.Limits{})
-		l.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec(">")}))
+		l := newLog(t, apply.Limits{})
+		l.apply(state.Encode(&groupstate.CreateGroup{Name: "g", Spec: groupSpec(">")}))
 		for _, id := range append(l.create("gone", 1+n%4), l.create("stays", 1+n/4)...) {
 			if n < 4 && id > topic.PartitionID(1+n%4) {
 				break // nothing was settled in the remaining topic
 			}
 			l.apply(publish(id, "p", 1, 0, 0, 3),
 				state.Encode(
-					&state.Settle{Group: "g", ID: 1,
-						Items: []state.Settlement{{Op: state.SettleAck, Partition: id, Offset: 1, Count: 1}}}))
+					&groupstate.Settle{Group: "g", ID: 1,
+						Items: []groupstate.Settlement{{Op: groupstate.SettleAck, Partition: id, Offset: 1, Count: 1}}}))
 		}
 
 		l.apply(state.Encode(&state.DeleteTopic{Name: "gone"}))
-		m, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint())))
+		m, err := state.Restore(apply.Limits{}, from(encoded(l.m.Checkpoint())))
 		if err != nil || m.Digest() != l.m.Digest() {
 			t.Errorf("%d partitions went, %d stay: %v", 1+n%4, 1+n/4, err)
 		}
@@ -349,18 +354,18 @@ func TestGroupsOutliveTopics(t *testing.T) {
 // TestGroupStart: a group begins at the end or at the first readable record of every partition, and has a position only
 // where that is not record 0.
 func TestGroupStart(t *testing.T) {
-	l := newLog(t, state.Limits{})
+	l := newLog(t, apply.Limits{})
 	parts := l.create("t", 2)
 	l.apply(publish(parts[0], "p", 1, 0, 0, 5),
-		state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: parts[0], Low: 2}}}))
+		state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: parts[0], Low: 2}}}))
 	for i, c := range []struct {
-		start state.GroupStart
+		start groupstate.GroupStart
 		floor topic.Offset
-	}{{state.StartAtEnd, 5}, {state.StartAtEarliest, 2}} {
+	}{{groupstate.StartAtEnd, 5}, {groupstate.StartAtEarliest, 2}} {
 		l.apply(state.Encode(
-			&state.CreateGroup{Name: topic.Name(fmt.Sprint("g", i)), Spec: groupSpec(">"), Start: c.start}))
+			&groupstate.CreateGroup{Name: topic.Name(fmt.Sprint("g", i)), Spec: groupSpec(">"), Start: c.start}))
 		for n, want := range []topic.Offset{c.floor, 0} {
-			if cur, _ := l.m.View().Cursor(state.GroupID(i+1), parts[n]); cur.AckFloor != want || cur.Lost != 0 {
+			if cur, _ := l.m.View().Cursor(topic.GroupID(i+1), parts[n]); cur.AckFloor != want || cur.Lost != 0 {
 				t.Errorf("start %d: partition %d begins with %s, want %d", c.start, n, describeCursor(cur), want)
 			}
 		}

@@ -9,6 +9,9 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -22,7 +25,7 @@ type naiveGroup struct {
 	start  topic.Offset // the first record that was ever to be delivered
 	now    int64
 	resets uint64
-	id     state.GroupID
+	id     topic.GroupID
 	seq    uint64
 
 	records map[topic.Offset]*naiveRecord
@@ -36,8 +39,8 @@ type naiveGroup struct {
 type naiveRecord struct {
 	settled bool // nothing is to be done
 	again   bool // it was settled, and is not any more: the ack floor is not affected
-	attempt state.Attempt
-	parked  *state.ParkedRecord
+	attempt groupstate.Attempt
+	parked  *groupstate.ParkedRecord
 }
 
 func (g *naiveGroup) record(at topic.Offset) *naiveRecord {
@@ -54,10 +57,10 @@ func TestGroupModel(t *testing.T) {
 	acks, replays := 0, 0
 	for range suite.Pick(1, 3, 100) {
 		rapid.Check(t, func(rt *rapid.T) {
-			g := &naiveGroup{log: newLog(t, state.Limits{GroupParked: 3}), now: 1_000, id: 1,
+			g := &naiveGroup{log: newLog(t, apply.Limits{GroupParked: 3}), now: 1_000, id: 1,
 				records: map[topic.Offset]*naiveRecord{}}
 			g.part = g.log.create("t", 1)[0]
-			g.log.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
+			g.log.apply(state.Encode(&groupstate.CreateGroup{Name: "g", Spec: groupSpec("t"), By: "test"}))
 			floor := topic.Offset(0)
 
 			rt.Repeat(map[string]func(*rapid.T){
@@ -79,7 +82,7 @@ func TestGroupModel(t *testing.T) {
 					}
 
 					floor = c.AckFloor
-					if kept, anew := state.RecordBytes(c); kept != anew {
+					if kept, anew := c.RecordBytes(), recountBytes(c); kept != anew {
 						rt.Fatalf("%d bytes are counted, it is %d", kept, anew)
 					}
 
@@ -116,23 +119,23 @@ func (g *naiveGroup) settle(rt *rapid.T) {
 
 	g.log.at += int64(rapid.IntRange(-5, 50).Draw(rt, "ms"))
 	g.now = max(g.now, g.log.at)
-	c := state.Settle{Group: "g", ID: g.id, Resets: g.resets}
+	c := groupstate.Settle{Group: "g", ID: g.id, Resets: g.resets}
 	if rapid.IntRange(0, 9).Draw(rt, "of before the reset") == 0 && g.resets > 0 {
 		c.Resets--
 	}
 
 	for range rapid.IntRange(1, 4).Draw(rt, "items") {
-		s := state.Settlement{Op: rapid.SampledFrom([]state.SettleOp{1, 1, 2, 3}).Draw(rt, "op"), Partition: g.part,
+		s := groupstate.Settlement{Op: rapid.SampledFrom([]groupstate.SettleOp{1, 1, 2, 3}).Draw(rt, "op"), Partition: g.part,
 			Count:  1,
 			Offset: topic.Offset(rapid.Int64Range(0, int64(g.next)-1).Draw(rt, "offset"))}
 		switch s.Op {
-		case state.SettleAck:
+		case groupstate.SettleAck:
 			s.Count = uint32(rapid.IntRange(1, 4).Draw(rt, "count"))
-		case state.SettleRetry:
+		case groupstate.SettleRetry:
 			s.Count, s.Attempt, s.DelayMs = 2, rapid.Uint64Range(1, 4).Draw(rt, "attempt"),
 				rapid.Uint64Range(0, 9).Draw(rt, "delay")
-		case state.SettleDead:
-			s.Attempt, s.DeadLetter = 2, &state.DeadLetter{Reason: "bad"}
+		case groupstate.SettleDead:
+			s.Attempt, s.DeadLetter = 2, &groupstate.DeadLetter{Reason: "bad"}
 		}
 
 		c.Items = append(c.Items, s)
@@ -142,8 +145,8 @@ func (g *naiveGroup) settle(rt *rapid.T) {
 	var left []topic.Offset
 	for i, s := range c.Items {
 		switch {
-		case status != state.StatusOK:
-		case s.Op == state.SettleDead && !g.record(s.Offset).settled && g.parked() == 3:
+		case status != apply.StatusOK:
+		case s.Op == groupstate.SettleDead && !g.record(s.Offset).settled && g.parked() == 3:
 			left = append(left, topic.Offset(i))
 		default:
 			g.one(s)
@@ -152,7 +155,7 @@ func (g *naiveGroup) settle(rt *rapid.T) {
 	}
 
 	if len(left) > 0 {
-		status = state.StatusLimit
+		status = apply.StatusLimit
 	}
 	if r := g.log.apply(state.Encode(&c))[0]; r.Status != status || !slices.Equal(r.Offsets, left) {
 		rt.Fatalf("%+v: %+v, model %v without %v", c, r, status, left)
@@ -169,35 +172,35 @@ func (g *naiveGroup) parked() (n int) {
 	return n
 }
 
-func (g *naiveGroup) decideBatch(c *state.Settle) state.Status {
+func (g *naiveGroup) decideBatch(c *groupstate.Settle) apply.Status {
 	if c.Resets != g.resets {
-		return state.StatusConflict
+		return apply.StatusConflict
 	}
 	for _, s := range c.Items {
 		if s.Offset+topic.Offset(s.Count) > g.next {
-			return state.StatusInvalid
+			return apply.StatusInvalid
 		}
 	}
-	return state.StatusOK
+	return apply.StatusOK
 }
 
-func (g *naiveGroup) one(s state.Settlement) {
+func (g *naiveGroup) one(s groupstate.Settlement) {
 	for at := s.Offset; at < s.Offset+topic.Offset(s.Count); at++ {
 		r := g.record(at)
 		switch {
 		case r.settled:
-		case s.Op == state.SettleAck:
+		case s.Op == groupstate.SettleAck:
 			r.settled = true
 			r.again = false
-			r.attempt = state.Attempt{}
-		case s.Op == state.SettleDead:
+			r.attempt = groupstate.Attempt{}
+		case s.Op == groupstate.SettleDead:
 			r.settled = true
 			r.again = false
-			r.attempt = state.Attempt{}
-			r.parked = &state.ParkedRecord{Count: s.Attempt, AtMs: g.now, Reason: "bad"}
+			r.attempt = groupstate.Attempt{}
+			r.parked = &groupstate.ParkedRecord{Count: s.Attempt, AtMs: g.now, Reason: "bad"}
 			g.dead++
 		case s.Attempt > r.attempt.Count:
-			r.attempt = state.Attempt{Count: s.Attempt, DueMs: g.now + int64(s.DelayMs)}
+			r.attempt = groupstate.Attempt{Count: s.Attempt, DueMs: g.now + int64(s.DelayMs)}
 			g.retries++
 		}
 	}
@@ -205,7 +208,7 @@ func (g *naiveGroup) one(s state.Settlement) {
 
 // replay schedules parked records for delivery; others stay unchanged.
 func (g *naiveGroup) replay(rt *rapid.T) {
-	c := state.ReplayDead{Group: "g", ID: g.id}
+	c := groupstate.ReplayDead{Group: "g", ID: g.id}
 	count, again := uint64(0), 0
 	for at := range g.next {
 		if g.record(at).again {
@@ -215,7 +218,7 @@ func (g *naiveGroup) replay(rt *rapid.T) {
 
 	for range rapid.IntRange(1, 3).Draw(rt, "items") {
 		at := topic.Offset(rapid.Int64Range(0, int64(g.next)+1).Draw(rt, "offset"))
-		c.Items = append(c.Items, state.ReplayItem{Record: state.Position{Partition: g.part, Offset: at}})
+		c.Items = append(c.Items, groupstate.ReplayItem{Record: topic.Position{Partition: g.part, Offset: at}})
 		if at >= g.low && at < g.next {
 			again++
 		}
@@ -230,14 +233,14 @@ func (g *naiveGroup) replay(rt *rapid.T) {
 		}
 	}
 
-	if r := g.log.apply(state.Encode(&c))[0]; (r.Status == state.StatusOK) != fits ||
+	if r := g.log.apply(state.Encode(&c))[0]; (r.Status == apply.StatusOK) != fits ||
 		r.Count != count {
 		rt.Fatalf("%+v: %+v, model %d", c, r, count)
 	}
 }
 
 func (g *naiveGroup) purge(rt *rapid.T) {
-	s := state.Span{Position: state.Position{Partition: g.part,
+	s := groupstate.Span{Position: topic.Position{Partition: g.part,
 		Offset: topic.Offset(rapid.Int64Range(0, int64(g.next)).Draw(rt, "offset"))},
 		Count: rapid.Uint64Range(0, 5).Draw(rt, "count")}
 	count := uint64(0)
@@ -249,7 +252,7 @@ func (g *naiveGroup) purge(rt *rapid.T) {
 	}
 
 	if r := g.log.apply(state.Encode(
-		&state.PurgeDead{Group: "g", ID: g.id, Items: []state.Span{s}}))[0]; r.Status != state.StatusOK ||
+		&groupstate.PurgeDead{Group: "g", ID: g.id, Items: []groupstate.Span{s}}))[0]; r.Status != apply.StatusOK ||
 		r.Count != count {
 		rt.Fatalf("%+v: %+v, model %d", s, r, count)
 	}
@@ -257,7 +260,7 @@ func (g *naiveGroup) purge(rt *rapid.T) {
 
 func (g *naiveGroup) trim(rt *rapid.T) {
 	low := topic.Offset(rapid.Int64Range(0, int64(g.next)).Draw(rt, "low"))
-	g.log.apply(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: g.part, Low: low}}}))
+	g.log.apply(state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: g.part, Low: low}}}))
 	for ; g.low < low; g.low++ {
 		if r := g.record(g.low); !r.settled || r.parked != nil {
 			*r = naiveRecord{settled: true}
@@ -269,8 +272,8 @@ func (g *naiveGroup) trim(rt *rapid.T) {
 func (g *naiveGroup) reset(rt *rapid.T) {
 	to := topic.Offset(rapid.Int64Range(0, int64(g.next)+2).Draw(rt, "to"))
 	if r := g.log.apply(state.Encode(
-		&state.ResetGroup{Name: "g", ID: g.id, Resets: g.resets,
-			Starts: []state.Position{{Partition: g.part, Offset: to}}}))[0]; r.Status != state.StatusOK {
+		&groupstate.ResetGroup{Name: "g", ID: g.id, Resets: g.resets,
+			Starts: []topic.Position{{Partition: g.part, Offset: to}}}))[0]; r.Status != apply.StatusOK {
 		rt.Fatalf("%+v", r)
 	}
 
@@ -290,7 +293,7 @@ func (g *naiveGroup) reset(rt *rapid.T) {
 
 // restart continues with what a checkpoint restores.
 func (g *naiveGroup) restart(rt *rapid.T) {
-	m, err := state.Restore(state.Limits{GroupParked: 3}, from(encoded(g.log.m.Checkpoint())))
+	m, err := state.Restore(apply.Limits{GroupParked: 3}, from(encoded(g.log.m.Checkpoint())))
 	if err != nil || m.Digest() != g.log.m.Digest() {
 		rt.Fatalf("restored to another state: %v", err)
 	}
@@ -338,4 +341,19 @@ func (g *naiveGroup) describe() string {
 		}
 	}
 	return w.String()
+}
+
+// recountBytes counts what a cursor needs for single records. Limits depend on these sizes, so they must never change.
+func recountBytes(c *groupstate.Cursor) int {
+	bytes := 8 * c.PendingReplayCount()
+	for range c.SettledAbove() {
+		bytes += 8
+	}
+	for _, a := range c.Attempts() {
+		bytes += 40 + len(a.Reason)
+	}
+	for _, p := range c.Parked() {
+		bytes += 48 + len(p.Reason)
+	}
+	return bytes
 }

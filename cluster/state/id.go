@@ -1,45 +1,42 @@
 package state
 
-import "github.com/waxwing-mq/waxwing/protocol/topic"
-
-// The ids of partitions, incarnations, groups and scheduled records start at the number of the cluster times 2^40:
-//
-//	63        52 51            40 39                   0
-//	+-----------+----------------+----------------------+
-//	|     0     | cluster number | counter              |
-//	+-----------+----------------+----------------------+
-//
-// So a topic can later move to another cluster and keep its ids (docs/internals/state.md). Ids do not tell which of two
-// things is newer.
-const (
-	ClusterNumberMax = 1<<12 - 1
-	idCounterBits    = 40
-	idMax            = 1<<53 - 1 // the highest integer that is safe for JSON readers that use doubles
+import (
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // firstID is where the ids of this cluster start.
-func (v *View) firstID() uint64 { return uint64(v.clusterNumber) << idCounterBits }
+func (v *View) firstID() uint64 { return uint64(v.clusterNumber) << field.IdCounterBits }
+
+// moveIDs moves the counters of partitions, incarnations and groups.
+func (m *Machine) moveIDs(move func(next uint64) uint64) {
+	c := m.next.Counters()
+	c.NextPartition = topic.PartitionID(move(uint64(c.NextPartition)))
+	c.NextIncarnation = topic.Incarnation(move(uint64(c.NextIncarnation)))
+	m.topics.SetCounters(c)
+	m.groups.SetNextGroupID(topic.GroupID(move(uint64(m.next.NextGroupID()))))
+}
 
 // setClusterNumber moves the counters to the ids of cluster n.
-func (v *View) setClusterNumber(n uint16) {
-	v.clusterNumber = n
-	v.nextPartition = max(v.nextPartition, topic.PartitionID(v.firstID()))
-	v.nextIncarnation = max(v.nextIncarnation, topic.Incarnation(v.firstID()))
-	v.nextGroup = max(v.nextGroup, GroupID(v.firstID()))
+func (m *Machine) setClusterNumber(n uint16) {
+	m.next.clusterNumber = n
+	m.moveIDs(func(next uint64) uint64 { return max(next, m.next.firstID()) })
 }
 
 // idsSkipped is how far all recoveries up to an epoch have moved the counters: by 256 for each step of the epoch.
 // Epochs follow the clock, so two restores of one backup get different ids. An epoch has 31 bits, so all recoveries
 // together use at most half of a counter.
-func idsSkipped(e Epoch) uint64 { return uint64(e-FirstEpoch) << (idCounterBits - 32) }
+func idsSkipped(e timeline.Epoch) uint64 {
+	return uint64(e-timeline.FirstEpoch) << (field.IdCounterBits - 32)
+}
 
 // raiseEpoch moves the counters past the ids that lost entries may have given out.
-func (v *View) raiseEpoch(e Epoch) {
-	n := idsSkipped(e) - idsSkipped(v.epoch)
-	v.epoch = e
-	v.nextPartition += topic.PartitionID(n)
-	v.nextIncarnation += topic.Incarnation(n)
-	v.nextGroup += GroupID(n)
+func (m *Machine) raiseEpoch(e timeline.Epoch) {
+	skipped := idsSkipped(e) - idsSkipped(m.next.Epoch())
+	m.timeline.SetEpoch(e)
+	m.moveIDs(func(next uint64) uint64 { return next + skipped })
 }
 
 // scheduleID is the id of the record that was first stored at this offset of the schedule.
@@ -47,11 +44,5 @@ func (v *View) scheduleID(at topic.Offset) topic.Offset {
 	return topic.Offset(v.firstID()+idsSkipped(v.epochOf(v.SchedulePartition(), at))) + at
 }
 
-// isFutureID reports whether a counter whose next value is next has yet to assign id. That is false for the ids of
-// other clusters.
-func isFutureID[ID ~uint64 | ~int64](id, next ID) bool {
-	return id >= next && id>>idCounterBits == next>>idCounterBits
-}
-
-// validID reports whether this cluster or another one can have given out id.
-func validID[ID ~uint64](id, next ID) bool { return id != 0 && id <= idMax && !isFutureID(id, next) }
+// KafkaBrokers lists the nodes that have a Kafka address and were not removed, by number.
+func (v *View) KafkaBrokers() []memberstate.KafkaBroker { return v.KafkaBrokersOf(v.clusterNumber) }

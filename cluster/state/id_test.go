@@ -4,12 +4,15 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // numbered returns the log of a new cluster with number n.
 func numbered(t *testing.T, n uint16) *log {
-	l := newLog(t, state.Limits{})
+	l := newLog(t, apply.Limits{})
 	l.apply(state.Encode(&state.Init{ClusterID: "first", Number: n}))
 	return l
 }
@@ -19,8 +22,8 @@ func numbered(t *testing.T, n uint16) *log {
 func (l *log) newIDs(name string) [4]uint64 {
 	part := l.create(name, 1)[0]
 	r := l.apply(later(part, name, 0, l.at+1), later(part, name, 0, l.at+1),
-		state.Encode(&state.CreateGroup{Name: topic.Name(name), Spec: groupSpec(name), By: "test"}))
-	if r[1].Status != state.StatusDuplicate || r[1].Offset != r[0].Offset || r[1].DueMs != r[0].DueMs {
+		state.Encode(&groupstate.CreateGroup{Name: topic.Name(name), Spec: groupSpec(name), By: "test"}))
+	if r[1].Status != apply.StatusDuplicate || r[1].Offset != r[0].Offset || r[1].DueMs != r[0].DueMs {
 		l.t.Errorf("scheduled as %+v, repeated as %+v", r[0], r[1])
 	}
 	p, _ := l.m.View().Partition(part)
@@ -31,14 +34,14 @@ func (l *log) newIDs(name string) [4]uint64 {
 func (l *log) continueFrom(c *state.Checkpoint) {
 	l.t.Helper()
 	var err error
-	if l.m, err = state.Restore(state.Limits{}, from(encoded(c))); err != nil {
+	if l.m, err = state.Restore(apply.Limits{}, from(encoded(c))); err != nil {
 		l.t.Fatal(err)
 	}
 }
 
 // TestIDsStartAtTheClusterNumber: they continue there after a restart, and skip some after a restore and a recovery.
 func TestIDsStartAtTheClusterNumber(t *testing.T) {
-	for _, n := range []uint16{1, state.ClusterNumberMax} {
+	for _, n := range []uint16{1, field.ClusterNumberMax} {
 		l, first := numbered(t, n), uint64(n)<<40
 		expect := func(name string, topics, others uint64) {
 			t.Helper()
@@ -58,7 +61,7 @@ func TestIDsStartAtTheClusterNumber(t *testing.T) {
 		expect("recovered", 256_000+3, 256_000+2)
 		l.continueFrom(l.m.Checkpoint())
 	}
-	if state.Check(state.Encode(&state.Init{ClusterID: "x", Number: state.ClusterNumberMax + 1})) == nil {
+	if state.Check(state.Encode(&state.Init{ClusterID: "x", Number: field.ClusterNumberMax + 1})) == nil {
 		t.Error("a number of 13 bits is accepted")
 	}
 }
@@ -80,16 +83,16 @@ func TestForeignIDs(t *testing.T) {
 		l.continueFrom(l.m.Checkpoint())
 		part := topic.PartitionID(foreign[0])
 		for i, r := range l.apply(publish(part, "a", 1, 0, 0, 1), release(topic.Offset(foreign[3])),
-			state.Encode(&state.Settle{Group: "foreign", ID: state.GroupID(foreign[2]), By: "a",
-				Items: []state.Settlement{{Op: state.SettleAck, Partition: part, Count: 2}}})) {
-			if r.Status != state.StatusOK {
+			state.Encode(&groupstate.Settle{Group: "foreign", ID: topic.GroupID(foreign[2]), By: "a",
+				Items: []groupstate.Settlement{{Op: groupstate.SettleAck, Partition: part, Count: 2}}})) {
+			if r.Status != apply.StatusOK {
 				t.Errorf("command %d: %+v", i, r)
 			}
 		}
 
 		l.continueFrom(l.m.Checkpoint())
 		v := l.m.View()
-		if c, _ := v.Cursor(state.GroupID(foreign[2]), part); c.AckFloor != 2 {
+		if c, _ := v.Cursor(topic.GroupID(foreign[2]), part); c.AckFloor != 2 {
 			t.Errorf("the ack floor is %d", c.AckFloor)
 		}
 		if v.FutureIncarnation(topic.Incarnation(foreign[1])) || !v.FutureIncarnation(topic.Incarnation(ids[1]+1)) {
@@ -103,7 +106,7 @@ func TestIDsFromTheFuture(t *testing.T) {
 	l := numbered(t, 100)
 	l.newIDs("orders")
 	l.m.Renumber(100)
-	if _, err := state.Restore(state.Limits{}, from(encoded(l.m.Checkpoint()))); err == nil {
+	if _, err := state.Restore(apply.Limits{}, from(encoded(l.m.Checkpoint()))); err == nil {
 		t.Error("the checkpoint was accepted")
 	}
 }

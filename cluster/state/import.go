@@ -1,129 +1,115 @@
 package state
 
 import (
-	"fmt"
-	"iter"
-	"strings"
-	"time"
+	"math"
 
-	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/importstate"
+	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// An import fills a hidden topic with records at their former offsets, and then gives it its name in one entry
-// (docs/internals/recovery.md):
+// BeginImport reserves a name, and creates a hidden topic whose partitions continue at the beginning of their ranges.
+// Result.Incarnation is the ID of the import.
 //
-//	               AppendImport
-//	                 +-----+
-//	                 v     |
-//	BeginImport --> unfinished --EndImport--> done --DeleteTopic--> forgotten
-//	                    +--------AbortImport, Recover-------------> dropped, with its records
+// With the Source, Ranges and By of the name's unfinished import, it resumes that one, and Result.Created is false. If
+// the topic of this name came from this source, the status is StatusDuplicate. Any other topic gives StatusExists, and
+// any other import StatusConflict.
+type BeginImport struct {
+	Name   topic.Name
+	Source importstate.ImportSource
+	Spec   protocol.TopicSpec  // All settings are checked, but only the partitions and tiering apply before EndImport.
+	Ranges []topic.OffsetRange // one for each partition
 
-const (
-	// ImportsMax is how many imports can be unfinished at a time.
-	ImportsMax = 16
+	CreatedMs int64   // Topic.CreatedMs; 0 means now
+	AddedMs   []int64 // Topic.AddedMs
+	By        string  // becomes Topic.CreatedBy, so the topic counts towards the limits of the importer
 
-	// IdentityImportsMax is how many of those one identity can have, so that it cannot keep others from restoring.
-	IdentityImportsMax = ImportsMax / 2
-
-	// ImportIdleMax is the log time without progress after which the leader drops an import.
-	ImportIdleMax = 24 * time.Hour
-
-	importPrefix = "$import."
-)
-
-// ImportSource says where the records of an import come from. It is the importer's word: the machine only compares it,
-// to tell a resumed import from another one.
-type ImportSource struct {
-	Cluster     string
-	Index       uint64 // the entry of that cluster as of which the topic is read
-	Chain       Chain  // tells two histories with this entry apart
-	Topic       topic.Name
-	Incarnation topic.Incarnation
+	TopicsMax, PartitionsMax uint64 // as in CreateTopic
 }
 
-// Import describes the import of one topic. It is never changed in place. A finished import is remembered as long as
-// its topic exists, so that an importer that has lost the last answer can learn the outcome.
-type Import struct {
-	Name       topic.Name        // the name that is reserved, and that the topic gets at the end
-	ID         topic.Incarnation // the incarnation of the topic, before and after the end
-	Source     ImportSource
-	By         string
-	Index      uint64        // the entry that reserved the name
-	BeganMs    int64         // log time, unix ms
-	ProgressMs int64         // the log time of the last step
-	Ranges     []OffsetRange // the offsets to import, by partition number; nil if Done
-	Done       bool
-
-	lastMs      []int64 // the append time of the last batch, by partition number; nil if Done
-	hasAppended bool
-	linked      []GroupID // sorted; the groups for which every step has vouched (import_links.go)
+func (c *BeginImport) Fields(f *codec.Fields) {
+	codec.Str(f, &c.Name, topic.MaxBytes)
+	c.Source.Fields(f)
+	setting.Topic.Fields(f, &c.Spec, nil)
+	codec.Packed(f, &c.Ranges, setting.PartitionsMax, field.OffsetRange)
+	codec.UintMax(f, &c.CreatedMs, field.TimeMsMax)
+	field.PartitionTimes(f, &c.AddedMs)
+	codec.Str(f, &c.By, field.PrincipalBytesMax)
+	f.Uints(&c.TopicsMax, &c.PartitionsMax)
 }
 
-// imports has the imports by name. The unfinished ones are apart, because they are few and are listed often.
-type imports struct {
-	unfinished, done btree.Tree[topic.Name, *Import]
+// AppendImport appends batches to one partition of an import, all of them or none. Batches that the partition has
+// already are skipped; if that leaves none, the status is StatusDuplicate. The others must continue the partition
+// exactly, or the status is StatusConflict. In each of these cases, Result.Offset says where the partition ends now.
+//
+// The batches keep their offsets and append times. Their publisher becomes the importer, and they lose their producer
+// and sequence. The proposer must have checked their records, flags, epochs and origins.
+type AppendImport struct {
+	ID        topic.Incarnation
+	Partition uint32 // its number in the topic
+	Batches   []byte // consecutive stored batches; a gap is a batch without records
+
+	// These describe the importer, as in Publish.
+	By            string
+	SPKI          [32]byte
+	PolicyVersion uint64
+
+	Linked []topic.GroupID // groups whose dead letters in Batches have kept their epochs; at most LinkedGroupsMax
 }
 
-func (s *imports) freeze() {
-	btree.Freeze(&s.unfinished)
-	btree.Freeze(&s.done)
+func (c *AppendImport) Fields(f *codec.Fields) {
+	codec.Uint(f, &c.ID)
+	codec.Uint(f, &c.Partition)
+	f.BinInPlace(&c.Batches, math.MaxInt32)
+	codec.Str(f, &c.By, field.PrincipalBytesMax)
+	f.Fixed(c.SPKI[:])
+	codec.Uint(f, &c.PolicyVersion)
+	importstate.LinkedGroupsField(f, &c.Linked)
 }
 
-// hiddenName is the name of an import's topic until the end. It is invalid on purpose, so that no client can use it.
-func hiddenName(id topic.Incarnation) topic.Name { return topic.Name(fmt.Sprint(importPrefix, id)) }
-
-func isImporting(name topic.Name) bool { return strings.HasPrefix(string(name), importPrefix) }
-
-// IsHidden reports whether a topic is one that no client can see: the schedule, or the topic of an unfinished import.
-func IsHidden(name topic.Name) bool { return name == scheduleTopic || isImporting(name) }
-
-// Import returns the import that reserves a name, or that has made the topic of this name. It is nil if there is none.
-func (v *importView) Import(name topic.Name) *Import {
-	imp, ok := btree.Get(&v.imports.unfinished, name)
-	if !ok {
-		imp, _ = btree.Get(&v.imports.done, name)
-	}
-
-	return imp
+// EndImport gives the topic of an import its name and its settings, and sets Result.Topic. It gets StatusConflict while
+// a partition lacks records, or if the groups do not fit the Terms. A repeat gets StatusDuplicate.
+type EndImport struct {
+	ID    topic.Incarnation
+	Spec  protocol.TopicSpec // Queue applies only if RestoredOffsets.Queue is true, too.
+	Terms groupstate.ImportTerms
+	By    string
 }
 
-// Imports yields the unfinished imports, by name.
-func (v *importView) Imports() iter.Seq[*Import] { return btree.All(&v.imports.unfinished) }
+func (c *EndImport) Fields(f *codec.Fields) {
+	codec.Uint(f, &c.ID)
+	c.Terms.Fields(f)
+	setting.Topic.Fields(f, &c.Spec, nil)
+	codec.Str(f, &c.By, field.PrincipalBytesMax)
+}
+
+// AbortImport drops an unfinished import with its records, and frees its name. It succeeds if the import is gone
+// already. It gets StatusConflict if the import is done, because it must never remove a topic that clients have seen.
+type AbortImport struct {
+	ID   topic.Incarnation
+	Name topic.Name // must be the name of that import
+
+	// By need not be the importer. It is empty in a command of the leader, which drops only an abandoned import.
+	By string
+}
+
+func (c *AbortImport) Fields(f *codec.Fields) {
+	codec.Uint(f, &c.ID)
+	codec.Str(f, &c.Name, topic.MaxBytes)
+	codec.Str(f, &c.By, field.PrincipalBytesMax)
+}
 
 // ImportByID returns an import, which may be done. It is nil if the import was dropped, or its topic was deleted.
-func (v *View) ImportByID(id topic.Incarnation) *Import {
-	t := v.TopicByIncarnation(id)
-	if t == nil {
-		return nil
-	}
-
-	return v.Import(v.FinalName(t))
-}
-
-// FinalName returns the name of a topic. For the topic of an unfinished import, it returns the reserved name.
-func (v *importView) FinalName(t *Topic) topic.Name {
-	for imp := range v.Imports() {
-		if imp.ID == t.Incarnation {
-			return imp.Name
-		}
-	}
-
-	return t.Name
-}
-
-// CheckReserved returns an error while an unfinished import reserves a name.
-func (v *importView) CheckReserved(name topic.Name) error {
-	if _, reserved := btree.Get(&v.imports.unfinished, name); reserved {
-		return fmt.Errorf("topic %s is being restored; try again when that has ended (waxwing cluster status shows it)",
-			name)
-	}
-
-	return nil
+func (v *View) ImportByID(id topic.Incarnation) *importstate.Import {
+	return v.ImportOf(v.TopicByIncarnation(id))
 }
 
 // IsAbandoned reports whether an unfinished import has made no progress for ImportIdleMax at the log time nowMs. The
 // time in which the whole cluster was stopped does not count.
-func (v *View) IsAbandoned(imp *Import, nowMs int64) bool {
-	return imp.ProgressMs <= v.ExpiryMs(nowMs, ImportIdleMax)
+func (v *View) IsAbandoned(imp *importstate.Import, nowMs int64) bool {
+	return imp.ProgressMs <= v.ExpiryMs(nowMs, importstate.ImportIdleMax)
 }

@@ -9,6 +9,12 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/importstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -21,71 +27,72 @@ import (
 //	g         Kafka, with a commit
 type busyQueue struct{ *log }
 
-func newBusyQueue(t testing.TB, limits state.Limits) busyQueue {
+func newBusyQueue(t testing.TB, limits apply.Limits) busyQueue {
 	const queue, deadLetters = 1, 2
 	l := busyQueue{newLog(t, limits)}
-	l.want(state.StatusOK, finalize)
-	l.want(state.StatusOK, createQueue)
+	l.want(apply.StatusOK, finalize)
+	l.want(apply.StatusOK, createQueue)
 	l.create("dead", 1)
-	l.want(state.StatusOK, state.Encode(&state.ReviewQueue{Queue: "q", Seen: l.n}))
-	l.want(state.StatusOK, publish(queue, "p", 1, 0, 0, 20))
+	l.want(apply.StatusOK, state.Encode(&groupstate.ReviewQueue{Queue: "q", Seen: l.n}))
+	l.want(apply.StatusOK, publish(queue, "p", 1, 0, 0, 20))
 
-	rights := state.QueueRights{Seen: l.n, Queues: []state.QueueRight{{Queue: 1, Consumes: true}}}
-	l.want(state.StatusOK, state.Encode(&state.CreateAttachedGroup{Rights: rights, CreateGroup: state.CreateGroup{
-		Name: "workers", Spec: state.GroupSpec{Topics: []string{"q"}, DeadLetter: "dead"}, By: "p"}}))
-	l.want(state.StatusOK, state.Encode(&state.CreateAttachedGroup{Rights: state.QueueRights{Seen: l.n},
-		CreateGroup: state.CreateGroup{Name: "detached", Spec: groupSpec("q"), By: "p"}}))
-	l.want(state.StatusOK, state.Encode(&state.AttachGroup{Group: "g", By: "p", Rights: rights}))
-	l.want(state.StatusOK, commitOffsets("p", "", 0,
-		state.CommittedOffset{Partition: queue, Offset: 15, Metadata: []byte("note")}))
+	rights := groupstate.QueueRights{Seen: l.n, Queues: []groupstate.QueueRight{{Queue: 1, Consumes: true}}}
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateAttachedGroup{Rights: rights,
+		CreateGroup: groupstate.CreateGroup{
+			Name: "workers", Spec: protocol.GroupSpec{Topics: []string{"q"}, DeadLetter: "dead"}, By: "p"}}))
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateAttachedGroup{Rights: groupstate.QueueRights{Seen: l.n},
+		CreateGroup: groupstate.CreateGroup{Name: "detached", Spec: groupSpec("q"), By: "p"}}))
+	l.want(apply.StatusOK, state.Encode(&groupstate.AttachGroup{Group: "g", By: "p", Rights: rights}))
+	l.want(apply.StatusOK, commitOffsets("p", "", 0,
+		groupstate.CommittedOffset{Partition: queue, Offset: 15, Metadata: []byte("note")}))
 
 	records, info := blob(1, "dead")
-	parked := &state.DeadLetter{Reason: "bad"}
-	copied := &state.DeadLetter{Target: deadLetters, Info: info, Records: records}
+	parked := &groupstate.DeadLetter{Reason: "bad"}
+	copied := &groupstate.DeadLetter{Target: deadLetters, Info: info, Records: records}
 	l.settle(
-		state.Settlement{Op: state.SettleDead, Offset: 1, Count: 1, DeadLetter: parked},
-		state.Settlement{Op: state.SettleDead, Offset: 3, Count: 1, DeadLetter: copied},
-		state.Settlement{Op: state.SettleDead, Offset: 5, Count: 1, DeadLetter: copied},
-		state.Settlement{Op: state.SettleAck, Count: 7},
-		state.Settlement{Op: state.SettleRetry, Offset: 7, Count: 1, DelayMs: 500, Reason: "busy"},
-		state.Settlement{Op: state.SettlePostpone, Offset: 8, Count: 1, DelayMs: 900},
-		state.Settlement{Op: state.SettleAck, Offset: 10, Count: 2})
+		groupstate.Settlement{Op: groupstate.SettleDead, Offset: 1, Count: 1, DeadLetter: parked},
+		groupstate.Settlement{Op: groupstate.SettleDead, Offset: 3, Count: 1, DeadLetter: copied},
+		groupstate.Settlement{Op: groupstate.SettleDead, Offset: 5, Count: 1, DeadLetter: copied},
+		groupstate.Settlement{Op: groupstate.SettleAck, Count: 7},
+		groupstate.Settlement{Op: groupstate.SettleRetry, Offset: 7, Count: 1, DelayMs: 500, Reason: "busy"},
+		groupstate.Settlement{Op: groupstate.SettlePostpone, Offset: 8, Count: 1, DelayMs: 900},
+		groupstate.Settlement{Op: groupstate.SettleAck, Offset: 10, Count: 2})
 	l.replay(3, 0)
-	l.want(state.StatusOK, state.Encode(&state.DetachLeases{Group: "workers", ID: 1, Holder: state.HolderOf("p"),
-		Items: []state.Lease{{Partition: queue, Offset: 9, Attempt: 1}}}))
-	l.want(state.StatusOK, state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: queue, Low: 1}}}))
+	l.want(apply.StatusOK, state.Encode(&groupstate.DetachLeases{Group: "workers", ID: 1, Holder: groupstate.HolderOf("p"),
+		Items: []groupstate.Lease{{Partition: queue, Offset: 9, Attempt: 1}}}))
+	l.want(apply.StatusOK, state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: queue, Low: 1}}}))
 
 	return l
 }
 
-func (l busyQueue) topic(name topic.Name) *state.Topic {
+func (l busyQueue) topic(name topic.Name) *topicstate.Topic {
 	t, _ := l.m.View().Topic(name)
 	return t
 }
 
-func (l busyQueue) cursor(group, name topic.Name) *state.Cursor {
+func (l busyQueue) cursor(group, name topic.Name) *groupstate.Cursor {
 	g, _ := l.m.View().Group(group)
 	c, _ := l.m.View().Cursor(g.ID, l.topic(name).Partitions[0])
 	return c
 }
 
 // settle ends first deliveries of the group workers.
-func (l busyQueue) settle(items ...state.Settlement) {
+func (l busyQueue) settle(items ...groupstate.Settlement) {
 	for i := range items {
 		items[i].Partition = l.topic("q").Partitions[0]
-		if items[i].Op != state.SettleAck {
+		if items[i].Op != groupstate.SettleAck {
 			items[i].Attempt = 1
 		}
 	}
 
-	settle := state.Settle{Group: "workers", ID: 1, Items: items}
-	l.want(state.StatusOK, state.Encode(&state.SettleAndPostpone{Settle: settle}))
+	settle := groupstate.Settle{Group: "workers", ID: 1, Items: items}
+	l.want(apply.StatusOK, state.Encode(&groupstate.SettleAndPostpone{Settle: settle}))
 }
 
 func (l busyQueue) replay(record, deadLetter topic.Offset) {
-	l.want(state.StatusOK, state.Encode(&state.ReplayDead{Group: "workers", ID: 1, Items: []state.ReplayItem{{
-		Record:     state.Position{Partition: l.topic("q").Partitions[0], Offset: record},
-		DeadLetter: state.Position{Partition: l.topic("dead").Partitions[0], Offset: deadLetter}}}}))
+	l.want(apply.StatusOK, state.Encode(&groupstate.ReplayDead{Group: "workers", ID: 1, Items: []groupstate.ReplayItem{{
+		Record:     topic.Position{Partition: l.topic("q").Partitions[0], Offset: record},
+		DeadLetter: topic.Position{Partition: l.topic("dead").Partitions[0], Offset: deadLetter}}}}))
 }
 
 // describe returns all that must survive a restore.
@@ -104,13 +111,13 @@ func (l busyQueue) describe() string {
 // removal is a removed topic on its way back.
 type removal struct {
 	l         busyQueue
-	topic     *state.Topic
-	partition state.Partition
+	topic     *topicstate.Topic
+	partition topicstate.Partition
 	chunks    [][]byte
 	as        topic.Name
 	isGap     bool // The records are all removed.
 	denied    topic.Name
-	linked    []state.GroupID
+	linked    []topic.GroupID
 	id        topic.Incarnation // set by begin
 }
 
@@ -119,16 +126,16 @@ func (l busyQueue) remove(name topic.Name, pruned ...topic.Name) *removal {
 	partition, _ := l.m.View().Partition(t.Partitions[0])
 	chunks := l.m.View().ExportPositions(t, nil, pruned...)
 
-	var linked []state.GroupID
+	var linked []topic.GroupID
 	for g := range l.m.View().Groups("") {
 		if g.Spec.DeadLetterTopic() == name {
 			linked = append(linked, g.ID)
 		}
 	}
 
-	l.want(state.StatusOK, state.Encode(&state.DeleteTopic{Name: name}))
+	l.want(apply.StatusOK, state.Encode(&state.DeleteTopic{Name: name}))
 	for _, group := range pruned {
-		l.want(state.StatusOK, state.Encode(&state.PruneGroup{DeleteGroup: state.DeleteGroup{Name: group}}))
+		l.want(apply.StatusOK, state.Encode(&state.PruneGroup{DeleteGroup: groupstate.DeleteGroup{Name: group}}))
 	}
 	l.at += 1_000
 
@@ -137,8 +144,8 @@ func (l busyQueue) remove(name topic.Name, pruned ...topic.Name) *removal {
 
 // begin does all but the end. The records are empty, since positions do not depend on their content.
 func (r *removal) begin() {
-	r.id = r.l.apply(state.Encode(&state.BeginImport{Name: r.as, Source: state.ImportSource{Topic: r.topic.Name},
-		Spec: r.topic.Spec, Ranges: []state.OffsetRange{{From: r.partition.Low, End: r.partition.Next}},
+	r.id = r.l.apply(state.Encode(&state.BeginImport{Name: r.as, Source: importstate.ImportSource{Topic: r.topic.Name},
+		Spec: r.topic.Spec, Ranges: []topic.OffsetRange{{From: r.partition.Low, End: r.partition.Next}},
 		CreatedMs: r.topic.CreatedMs, By: "admin"}))[0].Incarnation
 
 	header := batch.Meta{Count: uint32(r.partition.Next - r.partition.Low)}
@@ -149,20 +156,21 @@ func (r *removal) begin() {
 	}
 
 	header.BaseOffset = r.partition.Low
-	r.l.want(state.StatusOK, state.Encode(&state.AppendImport{ID: r.id, Batches: batch.Append(nil, &header, records),
+	r.l.want(apply.StatusOK, state.Encode(&state.AppendImport{ID: r.id, Batches: batch.Append(nil, &header, records),
 		By: "admin", Linked: r.linked}))
 
 	for number, chunk := range r.chunks {
-		r.l.want(state.StatusOK, r.stage(number, chunk))
+		r.l.want(apply.StatusOK, r.stage(number, chunk))
 	}
 }
 
 func (r *removal) stage(number int, chunk []byte) []byte {
-	return state.Encode(&state.StagePositions{Import: r.id, Number: uint64(number), Chunk: chunk, By: "admin"})
+	return state.Encode(&groupstate.StagePositions{Import: r.id, Number: uint64(number), Chunk: chunk, By: "admin"})
 }
 
-func (r *removal) plan() *state.RestoredOffsets {
-	plan, err := r.l.m.View().PlanRestoredOffsets(r.id, r.as, func(group topic.Name) bool { return group != r.denied })
+func (r *removal) plan() *groupstate.RestoredOffsets {
+	plan, err := r.l.m.View().PlanRestoredOffsets(r.id, r.as, apply.MemoryBytesFull,
+		func(group topic.Name) bool { return group != r.denied })
 	if err != nil {
 		r.l.t.Fatal(err)
 	}
@@ -170,13 +178,13 @@ func (r *removal) plan() *state.RestoredOffsets {
 	return plan
 }
 
-func (r *removal) end(terms state.ImportTerms) []byte {
+func (r *removal) end(terms groupstate.ImportTerms) []byte {
 	return state.Encode(&state.EndImport{ID: r.id, Spec: r.topic.Spec, Terms: terms, By: "admin"})
 }
 
 func (r *removal) restore() {
 	r.begin()
-	r.l.want(state.StatusOK, r.end(r.plan().Terms))
+	r.l.want(apply.StatusOK, r.end(r.plan().Terms))
 }
 
 func TestRestoredGroupsGoOnWhereTheyWere(t *testing.T) {
@@ -191,28 +199,29 @@ func TestRestoredGroupsGoOnWhereTheyWere(t *testing.T) {
 		{name: "both", removed: []topic.Name{"q", "dead"}},
 		{name: "an expired Kafka group", removed: []topic.Name{"q"}, meanwhile: deleteKafkaGroup("g", false)},
 		{name: "a Kafka group with members", removed: []topic.Name{"q"}, meanwhile: setGeneration("g", 1, "m")},
-		{name: "a reset", removed: []topic.Name{"q"}, meanwhile: state.Encode(&state.ResetGroup{Name: "workers", ID: 1})},
+		{name: "a reset", removed: []topic.Name{"q"},
+			meanwhile: state.Encode(&groupstate.ResetGroup{Name: "workers", ID: 1})},
 		{name: "an attachment without a commit", removed: []topic.Name{"q"}, meanwhile: deleteKafkaGroup("idle", false),
 			before: func(l busyQueue) {
-				l.want(state.StatusOK, state.Encode(&state.AttachGroup{Group: "idle", By: "p",
-					Rights: state.QueueRights{Queues: []state.QueueRight{{Queue: 1}}}}))
+				l.want(apply.StatusOK, state.Encode(&groupstate.AttachGroup{Group: "idle", By: "p",
+					Rights: groupstate.QueueRights{Queues: []groupstate.QueueRight{{Queue: 1}}}}))
 			}},
 		{name: "a review that was due", removed: []topic.Name{"q"}, before: func(l busyQueue) {
-			l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "late", Spec: groupSpec("q")}))
+			l.want(apply.StatusOK, state.Encode(&groupstate.CreateGroup{Name: "late", Spec: groupSpec("q")}))
 		}},
 		{name: "a cursor of several chunks", removed: []topic.Name{"q"}, before: func(l busyQueue) {
-			l.want(state.StatusOK, publish(1, "p", 2, 0, 0, 1_000))
+			l.want(apply.StatusOK, publish(1, "p", 2, 0, 0, 1_000))
 
-			var items []state.Settlement
+			var items []groupstate.Settlement
 			for at := topic.Offset(20); at < 1_000; at++ {
-				items = append(items, state.Settlement{Op: state.SettleDead, Offset: at, Count: 1,
-					DeadLetter: &state.DeadLetter{Reason: strings.Repeat("r", 600)}})
+				items = append(items, groupstate.Settlement{Op: groupstate.SettleDead, Offset: at, Count: 1,
+					DeadLetter: &groupstate.DeadLetter{Reason: strings.Repeat("r", 600)}})
 			}
 			l.settle(items...)
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := newBusyQueue(t, state.Limits{})
+			l := newBusyQueue(t, apply.Limits{})
 			if test.before != nil {
 				test.before(l)
 			}
@@ -223,7 +232,7 @@ func TestRestoredGroupsGoOnWhereTheyWere(t *testing.T) {
 				removals = append(removals, l.remove(name))
 			}
 			if test.meanwhile != nil {
-				l.want(state.StatusOK, test.meanwhile)
+				l.want(apply.StatusOK, test.meanwhile)
 			}
 			for _, r := range slices.Backward(removals) {
 				r.restore()
@@ -239,7 +248,7 @@ func TestRestoredGroupsGoOnWhereTheyWere(t *testing.T) {
 // TestARestoredTopicKeepsTheEndsOfEarlierEpochs is about a Kafka consumer that has read its last record before a
 // recovery. It still commits with that epoch, and the broker moves such a commit back to the end of the epoch.
 func TestARestoredTopicKeepsTheEndsOfEarlierEpochs(t *testing.T) {
-	l := newBusyQueue(t, state.Limits{})
+	l := newBusyQueue(t, apply.Limits{})
 	first := l.topic("q").Partitions[0]
 	want := l.m.View().NextOffset(first)
 
@@ -249,9 +258,9 @@ func TestARestoredTopicKeepsTheEndsOfEarlierEpochs(t *testing.T) {
 
 	for range 2 {
 		l.remove("q").restore()
-		l.restart(state.Limits{})
+		l.restart(apply.Limits{})
 
-		_, got := l.m.View().EndOfEpoch(l.topic("q").Partitions[0], state.FirstEpoch)
+		_, got := l.m.View().EndOfEpoch(l.topic("q").Partitions[0], timeline.FirstEpoch)
 		if got != want {
 			t.Errorf("the first epoch ends at offset %d, want %d", got, want)
 		}
@@ -259,13 +268,13 @@ func TestARestoredTopicKeepsTheEndsOfEarlierEpochs(t *testing.T) {
 }
 
 func TestATopicIsNoQueueIfAnAttachmentCannotReturn(t *testing.T) {
-	remove := state.Encode(&state.DeleteGroup{Name: "workers"})
+	remove := state.Encode(&groupstate.DeleteGroup{Name: "workers"})
 	create := func(name topic.Name) []byte {
-		return state.Encode(&state.CreateGroup{Name: name, Spec: groupSpec("q")})
+		return state.Encode(&groupstate.CreateGroup{Name: name, Spec: groupSpec("q")})
 	}
 	leave := func(deadLetter string) []byte {
-		return state.Encode(&state.AlterGroup{Name: "workers",
-			Spec: state.GroupSpec{Topics: []string{"t"}, DeadLetter: deadLetter}})
+		return state.Encode(&groupstate.AlterGroup{Name: "workers",
+			Spec: protocol.GroupSpec{Topics: []string{"t"}, DeadLetter: deadLetter}})
 	}
 
 	for loss, test := range map[string]struct {
@@ -282,19 +291,19 @@ func TestATopicIsNoQueueIfAnAttachmentCannotReturn(t *testing.T) {
 			ackFloor: 7},
 	} {
 		t.Run(loss, func(t *testing.T) {
-			l := newBusyQueue(t, state.Limits{})
+			l := newBusyQueue(t, apply.Limits{})
 			r := l.remove("q")
 			r.begin()
 			announced := r.plan().Terms.Digest
 
 			for _, change := range test.changes {
-				l.want(state.StatusOK, change)
+				l.want(apply.StatusOK, change)
 			}
 			r.denied = test.denied
 			plan := r.plan()
 
-			l.want(state.StatusConflict, r.end(state.ImportTerms{Digest: announced, Denied: plan.Terms.Denied}))
-			l.want(state.StatusOK, r.end(plan.Terms))
+			l.want(apply.StatusConflict, r.end(groupstate.ImportTerms{Digest: announced, Denied: plan.Terms.Denied}))
+			l.want(apply.StatusOK, r.end(plan.Terms))
 
 			isQueue := l.topic("q").Spec.Queue
 			if fmt.Sprint(plan.Losses) != "[{"+loss+"}]" || plan.Queue || isQueue {
@@ -309,17 +318,17 @@ func TestATopicIsNoQueueIfAnAttachmentCannotReturn(t *testing.T) {
 
 func TestARestoredQueueIsReviewedForAGroupThatCouldNotKnowIt(t *testing.T) {
 	for _, groupComesFirst := range []bool{true, false} {
-		l := newBusyQueue(t, state.Limits{})
+		l := newBusyQueue(t, apply.Limits{})
 		r := l.remove("q")
-		create := state.Encode(&state.CreateAttachedGroup{Rights: state.QueueRights{Seen: l.n},
-			CreateGroup: state.CreateGroup{Name: "new", Spec: groupSpec(">"), By: "p"}})
+		create := state.Encode(&groupstate.CreateAttachedGroup{Rights: groupstate.QueueRights{Seen: l.n},
+			CreateGroup: groupstate.CreateGroup{Name: "new", Spec: groupSpec(">"), By: "p"}})
 
 		if groupComesFirst {
-			l.want(state.StatusOK, create)
+			l.want(apply.StatusOK, create)
 			r.restore()
 		} else {
 			r.restore()
-			l.want(state.StatusOK, create)
+			l.want(apply.StatusOK, create)
 		}
 
 		if !l.m.View().AwaitsReview("q") {
@@ -340,18 +349,19 @@ func TestAJobThatDiedBeforeTheUpgradeIsParkedOnlyWithoutItsDeadLetter(t *testing
 	} {
 		t.Run(name, func(t *testing.T) {
 			const queue, deadLetters = 1, 2
-			l := busyQueue{newLog(t, state.Limits{})}
-			l.want(state.StatusOK, createQueue)
+			l := busyQueue{newLog(t, apply.Limits{})}
+			l.want(apply.StatusOK, createQueue)
 			l.create("dead", 1)
-			l.want(state.StatusOK, publish(queue, "p", 1, 0, 0, 1))
-			l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "workers",
-				Spec: state.GroupSpec{Topics: []string{"q"}, DeadLetter: "dead"}, By: "p"}))
+			l.want(apply.StatusOK, publish(queue, "p", 1, 0, 0, 1))
+			l.want(apply.StatusOK, state.Encode(&groupstate.CreateGroup{Name: "workers",
+				Spec: protocol.GroupSpec{Topics: []string{"q"}, DeadLetter: "dead"}, By: "p"}))
 
 			records, info := blob(1, "dead")
-			death := state.Settlement{Op: state.SettleDead, Partition: queue, Count: 1, Attempt: 1,
-				DeadLetter: &state.DeadLetter{Target: deadLetters, Info: info, Records: records}}
-			l.want(state.StatusOK, state.Encode(&state.Settle{Group: "workers", ID: 1, Items: []state.Settlement{death}}))
-			l.want(state.StatusOK, finalize)
+			death := groupstate.Settlement{Op: groupstate.SettleDead, Partition: queue, Count: 1, Attempt: 1,
+				DeadLetter: &groupstate.DeadLetter{Target: deadLetters, Info: info, Records: records}}
+			l.want(apply.StatusOK, state.Encode(&groupstate.Settle{Group: "workers", ID: 1,
+				Items: []groupstate.Settlement{death}}))
+			l.want(apply.StatusOK, finalize)
 
 			jobs := l.remove("q")
 			for _, denied := range test.denied {
@@ -360,7 +370,7 @@ func TestAJobThatDiedBeforeTheUpgradeIsParkedOnlyWithoutItsDeadLetter(t *testing
 				letters.restore()
 			}
 			jobs.restore()
-			l.restart(state.Limits{})
+			l.restart(apply.Limits{})
 
 			if got := l.cursor("workers", "q").ParkedCount(); got != test.parked {
 				t.Errorf("got %d parked jobs, want %d", got, test.parked)
@@ -382,22 +392,23 @@ func (l busyQueue) wantParked(want ...topic.Offset) {
 }
 
 func (l busyQueue) purgeDeadLetters() {
-	all := state.LowOffset{Partition: l.topic("dead").Partitions[0], Low: 2}
-	l.want(state.StatusOK, state.Encode(&state.Trim{Offsets: []state.LowOffset{all}}))
+	all := topicstate.LowOffset{Partition: l.topic("dead").Partitions[0], Low: 2}
+	l.want(apply.StatusOK, state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{all}}))
 }
 
 // loseJobOfAnotherTopic makes the group workers write one more dead letter.
 func (l busyQueue) loseJobOfAnotherTopic() {
 	l.create("other", 1)
 	other := l.topic("other").Partitions[0]
-	l.want(state.StatusOK, publish(other, "p", 2, 0, 0, 1))
-	l.want(state.StatusOK, state.Encode(&state.AlterGroup{Name: "workers",
-		Spec: state.GroupSpec{Topics: []string{"q", "other"}, DeadLetter: "dead"}}))
+	l.want(apply.StatusOK, publish(other, "p", 2, 0, 0, 1))
+	l.want(apply.StatusOK, state.Encode(&groupstate.AlterGroup{Name: "workers",
+		Spec: protocol.GroupSpec{Topics: []string{"q", "other"}, DeadLetter: "dead"}}))
 
 	records, info := blob(1, "dead")
-	death := state.Settlement{Op: state.SettleDead, Partition: other, Count: 1, Attempt: 1,
-		DeadLetter: &state.DeadLetter{Target: l.topic("dead").Partitions[0], Info: info, Records: records}}
-	l.want(state.StatusOK, state.Encode(&state.Settle{Group: "workers", ID: 1, Items: []state.Settlement{death}}))
+	death := groupstate.Settlement{Op: groupstate.SettleDead, Partition: other, Count: 1, Attempt: 1,
+		DeadLetter: &groupstate.DeadLetter{Target: l.topic("dead").Partitions[0], Info: info, Records: records}}
+	l.want(apply.StatusOK, state.Encode(&groupstate.Settle{Group: "workers", ID: 1,
+		Items: []groupstate.Settlement{death}}))
 }
 
 func TestOriginalsAreParkedIfTheirDeadLettersHaveLostTheGroup(t *testing.T) {
@@ -408,23 +419,23 @@ func TestOriginalsAreParkedIfTheirDeadLettersHaveLostTheGroup(t *testing.T) {
 	} {
 		for laterRestores := range 3 {
 			t.Run(fmt.Sprint(name, ", later restores: ", laterRestores), func(t *testing.T) {
-				l := newBusyQueue(t, state.Limits{})
+				l := newBusyQueue(t, apply.Limits{})
 				jobs := l.remove("q")
 				letters := l.remove("dead")
 				spoil(letters)
 				letters.begin()
-				l.restart(state.Limits{})
+				l.restart(apply.Limits{})
 
 				terms := letters.plan().Terms
 				terms.AllowOthers = true
-				l.want(state.StatusOK, letters.end(terms))
+				l.want(apply.StatusOK, letters.end(terms))
 
 				l.loseJobOfAnotherTopic()
 				for range laterRestores {
 					l.remove("dead").restore()
 				}
 
-				l.restart(state.Limits{})
+				l.restart(apply.Limits{})
 				jobs.restore()
 				l.wantParked(1, 5)
 			})
@@ -433,8 +444,8 @@ func TestOriginalsAreParkedIfTheirDeadLettersHaveLostTheGroup(t *testing.T) {
 }
 
 func TestOriginalsAreParkedIfTheirDeadLettersWereEndangeredWithoutTheQueue(t *testing.T) {
-	alter := func(spec state.Spec) func(busyQueue) {
-		return func(l busyQueue) { l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "dead", Spec: spec})) }
+	alter := func(spec protocol.TopicSpec) func(busyQueue) {
+		return func(l busyQueue) { l.want(apply.StatusOK, state.Encode(&state.AlterTopic{Name: "dead", Spec: spec})) }
 	}
 
 	for name, meanwhile := range map[string]func(busyQueue){
@@ -444,12 +455,12 @@ func TestOriginalsAreParkedIfTheirDeadLettersWereEndangeredWithoutTheQueue(t *te
 			letters.isGap = true
 			letters.restore()
 		},
-		"compaction":    alter(state.Spec{Compact: true}),
-		"fewer records": alter(state.Spec{MaxRecords: 3}),
-		"a lower age":   alter(state.Spec{MaxAge: time.Minute}),
+		"compaction":    alter(protocol.TopicSpec{Compact: true}),
+		"fewer records": alter(protocol.TopicSpec{MaxRecords: 3}),
+		"a lower age":   alter(protocol.TopicSpec{MaxAge: time.Minute}),
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := newBusyQueue(t, state.Limits{})
+			l := newBusyQueue(t, apply.Limits{})
 			jobs := l.remove("q")
 			meanwhile(l)
 
@@ -460,32 +471,32 @@ func TestOriginalsAreParkedIfTheirDeadLettersWereEndangeredWithoutTheQueue(t *te
 }
 
 func TestNewerGroupsDoNotCostAGroupItsDeadLetters(t *testing.T) {
-	l := newBusyQueue(t, state.Limits{})
+	l := newBusyQueue(t, apply.Limits{})
 	var crowd [][]byte
-	for i := range state.LinkedGroupsMax {
-		crowd = append(crowd, state.Encode(&state.CreateGroup{Name: topic.Name(fmt.Sprint("crowd", i)),
-			Spec: state.GroupSpec{Topics: []string{"t"}, DeadLetter: "dead"}, By: fmt.Sprint("tenant", i)}))
+	for i := range importstate.LinkedGroupsMax {
+		crowd = append(crowd, state.Encode(&groupstate.CreateGroup{Name: topic.Name(fmt.Sprint("crowd", i)),
+			Spec: protocol.GroupSpec{Topics: []string{"t"}, DeadLetter: "dead"}, By: fmt.Sprint("tenant", i)}))
 	}
 	l.apply(crowd...)
 
 	jobs := l.remove("q")
 	letters := l.remove("dead")
-	letters.linked = slices.Sorted(slices.Values(letters.linked))[:state.LinkedGroupsMax]
+	letters.linked = slices.Sorted(slices.Values(letters.linked))[:importstate.LinkedGroupsMax]
 	letters.begin()
 
 	plan := letters.plan()
 	if len(plan.Losses) != 1 {
 		t.Errorf("got the losses %v, want only the newest group", plan.Losses)
 	}
-	l.want(state.StatusOK, letters.end(plan.Terms))
+	l.want(apply.StatusOK, letters.end(plan.Terms))
 
-	l.restart(state.Limits{})
+	l.restart(apply.Limits{})
 	jobs.restore()
 	l.wantParked(1)
 }
 
 func TestOriginalsAreParkedIfTheirDeadLettersAreGone(t *testing.T) {
-	l := newBusyQueue(t, state.Limits{})
+	l := newBusyQueue(t, apply.Limits{})
 	deadLetters := l.remove("dead")
 	l.remove("q").restore()
 
@@ -495,14 +506,14 @@ func TestOriginalsAreParkedIfTheirDeadLettersAreGone(t *testing.T) {
 	// A node must still be able to start if such a record is then replayed through its dead letter.
 	deadLetters.restore()
 	l.replay(5, 1)
-	l.restart(state.Limits{})
+	l.restart(apply.Limits{})
 }
 
 func TestACursorAloneAttachesNoGroup(t *testing.T) {
 	for _, pattern := range []string{"q", "t.>"} {
-		l := newBusyQueue(t, state.Limits{})
+		l := newBusyQueue(t, apply.Limits{})
 		move := func(to string) {
-			l.want(state.StatusOK, state.Encode(&state.AlterGroup{Name: "workers", Spec: groupSpec(to)}))
+			l.want(apply.StatusOK, state.Encode(&groupstate.AlterGroup{Name: "workers", Spec: groupSpec(to)}))
 		}
 
 		move("t.>")
@@ -519,8 +530,8 @@ func TestACursorAloneAttachesNoGroup(t *testing.T) {
 func TestARestoredTopicBecomesAQueueIfItKnowsItsDeadJobs(t *testing.T) {
 	for _, parked := range []bool{false, true} {
 		t.Run(fmt.Sprint("parked=", parked), func(t *testing.T) {
-			l := newBusyQueue(t, state.Limits{})
-			makeQueue := state.Encode(&state.AlterTopic{Name: "q", Spec: state.Spec{Queue: true}})
+			l := newBusyQueue(t, apply.Limits{})
+			makeQueue := state.Encode(&state.AlterTopic{Name: "q", Spec: protocol.TopicSpec{Queue: true}})
 
 			r := l.remove("q")
 			if parked {
@@ -530,13 +541,13 @@ func TestARestoredTopicBecomesAQueueIfItKnowsItsDeadJobs(t *testing.T) {
 			}
 			r.denied = "g" // So the topic returns as no queue.
 			r.restore()
-			l.want(state.StatusOK, makeQueue)
+			l.want(apply.StatusOK, makeQueue)
 
 			// Nothing lists a job that dies while the topic is no queue.
-			l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Reset: []string{"queue"}}))
+			l.want(apply.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Reset: []string{"queue"}}))
 			records, info := blob(1, "dead")
-			l.settle(state.Settlement{Op: state.SettleDead, Offset: 15, Count: 1,
-				DeadLetter: &state.DeadLetter{Target: l.topic("dead").Partitions[0], Info: info, Records: records}})
+			l.settle(groupstate.Settlement{Op: groupstate.SettleDead, Offset: 15, Count: 1,
+				DeadLetter: &groupstate.DeadLetter{Target: l.topic("dead").Partitions[0], Info: info, Records: records}})
 
 			if got := l.apply(makeQueue)[0]; !strings.Contains(got.Text, "would delete the originals") {
 				t.Errorf("got %+v, want a refusal", got)
@@ -546,8 +557,8 @@ func TestARestoredTopicBecomesAQueueIfItKnowsItsDeadJobs(t *testing.T) {
 }
 
 func TestAFormerQueueKeepsItsDeadJobsWhenItBecomesOneAgain(t *testing.T) {
-	limitDeadLetters := func(spec state.Spec) func(busyQueue) {
-		return func(l busyQueue) { l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "dead", Spec: spec})) }
+	limitDeadLetters := func(spec protocol.TopicSpec) func(busyQueue) {
+		return func(l busyQueue) { l.want(apply.StatusOK, state.Encode(&state.AlterTopic{Name: "dead", Spec: spec})) }
 	}
 
 	for name, test := range map[string]struct {
@@ -557,9 +568,9 @@ func TestAFormerQueueKeepsItsDeadJobsWhenItBecomesOneAgain(t *testing.T) {
 		"the letters were restored": {func(l busyQueue) { l.remove("dead").restore() }, false},
 		"they were removed":         {func(l busyQueue) { l.remove("dead") }, true},
 		"they were purged":          {busyQueue.purgeDeadLetters, true},
-		"their number was limited":  {limitDeadLetters(state.Spec{MaxRecords: 2}), true},
-		"their age was limited":     {limitDeadLetters(state.Spec{MaxAge: time.Hour}), true},
-		"their topic is a queue":    {limitDeadLetters(state.Spec{Queue: true}), true},
+		"their number was limited":  {limitDeadLetters(protocol.TopicSpec{MaxRecords: 2}), true},
+		"their age was limited":     {limitDeadLetters(protocol.TopicSpec{MaxAge: time.Hour}), true},
+		"their topic is a queue":    {limitDeadLetters(protocol.TopicSpec{Queue: true}), true},
 		"they were restored without the group": {func(l busyQueue) {
 			letters := l.remove("dead")
 			letters.denied = "workers"
@@ -567,23 +578,25 @@ func TestAFormerQueueKeepsItsDeadJobsWhenItBecomesOneAgain(t *testing.T) {
 		}, true},
 		"the group has another dead-letter topic": {func(l busyQueue) {
 			l.create("other", 1)
-			l.want(state.StatusOK, state.Encode(&state.AlterGroup{Name: "workers", Spec: state.GroupSpec{DeadLetter: "other"}}))
+			l.want(apply.StatusOK, state.Encode(&groupstate.AlterGroup{Name: "workers",
+				Spec: protocol.GroupSpec{DeadLetter: "other"}}))
 		}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			l := newBusyQueue(t, state.Limits{})
-			l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Reset: []string{"queue"}}))
+			l := newBusyQueue(t, apply.Limits{})
+			l.want(apply.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Reset: []string{"queue"}}))
 			test.meanwhile(l)
-			l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Spec: state.Spec{Queue: true}}))
-			l.restart(state.Limits{})
+			l.want(apply.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Spec: protocol.TopicSpec{Queue: true}}))
+			l.restart(apply.Limits{})
 
 			workers, _ := l.m.View().Group("workers")
-			l.want(state.StatusOK, state.Encode(&state.AttachGroup{Group: "workers", ID: workers.ID, By: "p",
-				Rights: state.QueueRights{Queues: []state.QueueRight{{Queue: l.topic("q").Incarnation, Consumes: true}}}}))
+			l.want(apply.StatusOK, state.Encode(&groupstate.AttachGroup{Group: "workers", ID: workers.ID, By: "p",
+				Rights: groupstate.QueueRights{Queues: []groupstate.QueueRight{{Queue: l.topic("q").Incarnation,
+					Consumes: true}}}}))
 
 			if test.isParked {
 				l.wantParked(1, 5)
-			} else if len(l.m.View().QueuesWithOriginals(workers, func(state.Position) bool { return true })) != 1 {
+			} else if len(l.m.View().QueuesWithOriginals(workers, func(topic.Position) bool { return true })) != 1 {
 				t.Error("the queue does not keep the original of the dead letter")
 			}
 		})
@@ -591,40 +604,41 @@ func TestAFormerQueueKeepsItsDeadJobsWhenItBecomesOneAgain(t *testing.T) {
 }
 
 func TestAFormerQueueDoesNotParkAJobThatIsKnownToBeDone(t *testing.T) {
-	l := newBusyQueue(t, state.Limits{})
-	l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Reset: []string{"queue"}}))
-	l.settle(state.Settlement{Op: state.SettleAck, Offset: 3, Count: 1}) // This dead job was replayed.
+	l := newBusyQueue(t, apply.Limits{})
+	l.want(apply.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Reset: []string{"queue"}}))
+	l.settle(groupstate.Settlement{Op: groupstate.SettleAck, Offset: 3, Count: 1}) // This dead job was replayed.
 
-	l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "dead", Spec: state.Spec{MaxAge: time.Hour}}))
-	l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Spec: state.Spec{Queue: true}}))
+	l.want(apply.StatusOK, state.Encode(&state.AlterTopic{Name: "dead", Spec: protocol.TopicSpec{MaxAge: time.Hour}}))
+	l.want(apply.StatusOK, state.Encode(&state.AlterTopic{Name: "q", Spec: protocol.TopicSpec{Queue: true}}))
 	l.wantParked(1, 5)
 }
 
 func TestACopyIsNoQueueAndNeedsConsentForItsGroups(t *testing.T) {
-	l := newBusyQueue(t, state.Limits{})
+	l := newBusyQueue(t, apply.Limits{})
 	r := l.remove("q")
 	head := r.chunks[0]
 	r.as, r.chunks = "copy", nil
 	r.begin()
-	l.want(state.StatusInvalid, r.stage(0, head))
+	l.want(apply.StatusInvalid, r.stage(0, head))
 
 	terms := r.plan().Terms
-	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "all", Spec: groupSpec(">")}))
-	l.want(state.StatusConflict, r.end(terms))
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateGroup{Name: "all", Spec: groupSpec(">")}))
+	l.want(apply.StatusConflict, r.end(terms))
 
 	terms.AllowOthers = true
-	l.want(state.StatusOK, r.end(terms))
+	l.want(apply.StatusOK, r.end(terms))
 	if lost := l.cursor("all", "copy").Lost; lost > 0 || l.topic("copy").Spec.Queue {
 		t.Errorf("got %d lost records and %+v, want none and no queue", lost, l.topic("copy").Spec)
 	}
 }
 
 func TestAQueueFromBeforeTheUpgradeReturnsWithItsMatchingGroups(t *testing.T) {
-	l := busyQueue{newLog(t, state.Limits{})}
-	l.apply(createQueue, publish(1, "p", 1, 0, 0, 1), state.Encode(&state.CreateGroup{Name: "a", Spec: groupSpec(">")}))
+	l := busyQueue{newLog(t, apply.Limits{})}
+	l.apply(createQueue, publish(1, "p", 1, 0, 0, 1),
+		state.Encode(&groupstate.CreateGroup{Name: "a", Spec: groupSpec(">")}))
 
 	r := l.remove("q")
-	l.want(state.StatusOK, finalize)
+	l.want(apply.StatusOK, finalize)
 	r.restore()
 
 	if l.m.View().Attachment("q", "a") == nil {
@@ -633,38 +647,38 @@ func TestAQueueFromBeforeTheUpgradeReturnsWithItsMatchingGroups(t *testing.T) {
 }
 
 func TestStagedPositionsAreOrderedLimitedAndFreed(t *testing.T) {
-	l := newBusyQueue(t, state.Limits{PrincipalGroupBytes: 4_000})
+	l := newBusyQueue(t, apply.Limits{PrincipalGroupBytes: 4_000})
 	r := l.remove("q")
 	large := make([]byte, 2_000)
 
 	r.begin()
 	terms := r.plan().Terms
-	l.want(state.StatusOK, r.stage(1, r.chunks[1]))
-	l.want(state.StatusConflict, r.stage(1, large))
-	l.want(state.StatusConflict, r.stage(3, large))
-	l.want(state.StatusOK, r.stage(2, large))
-	l.want(state.StatusLimit, r.stage(3, large))
-	l.want(state.StatusInvalid, r.end(terms))
+	l.want(apply.StatusOK, r.stage(1, r.chunks[1]))
+	l.want(apply.StatusConflict, r.stage(1, large))
+	l.want(apply.StatusConflict, r.stage(3, large))
+	l.want(apply.StatusOK, r.stage(2, large))
+	l.want(apply.StatusLimit, r.stage(3, large))
+	l.want(apply.StatusInvalid, r.end(terms))
 
 	// One entry has all steps, because a restart between them would count the memory anew.
 	abort := state.Encode(&state.AbortImport{ID: r.id, Name: "q", By: "admin"})
-	grow := state.Encode(&state.CommitOffsets{Group: "own", By: "admin",
-		Offsets: []state.CommittedOffset{{Partition: 2, Metadata: large[:1_000]}}})
+	grow := state.Encode(&groupstate.CommitOffsets{Group: "own", By: "admin",
+		Offsets: []groupstate.CommittedOffset{{Partition: 2, Metadata: large[:1_000]}}})
 	results := l.apply(grow, abort, grow)
-	l.is(results[0].Status, state.StatusLimit)
-	l.is(results[2].Status, state.StatusOK)
+	l.is(results[0].Status, apply.StatusLimit)
+	l.is(results[2].Status, apply.StatusOK)
 
 	// The creator of the groups has used up its memory meanwhile.
-	l.want(state.StatusOK, commitOffsets("p", "", 0, state.CommittedOffset{Partition: 2, Metadata: large[:1_000]}))
-	for i, status := 0, state.StatusOK; status == state.StatusOK; i++ {
-		small := &state.CommitOffsets{Group: topic.Name(fmt.Sprint("small", i)), By: "p",
-			Offsets: []state.CommittedOffset{{Partition: 2}}}
+	l.want(apply.StatusOK, commitOffsets("p", "", 0, groupstate.CommittedOffset{Partition: 2, Metadata: large[:1_000]}))
+	for i, status := 0, apply.StatusOK; status == apply.StatusOK; i++ {
+		small := &groupstate.CommitOffsets{Group: topic.Name(fmt.Sprint("small", i)), By: "p",
+			Offsets: []groupstate.CommittedOffset{{Partition: 2}}}
 		status = l.apply(state.Encode(small))[0].Status
 	}
 	r.begin()
-	l.want(state.StatusLimit, r.end(terms))
-	l.want(state.StatusOK, deleteKafkaGroup("g", false))
-	l.want(state.StatusOK, r.end(terms))
+	l.want(apply.StatusLimit, r.end(terms))
+	l.want(apply.StatusOK, deleteKafkaGroup("g", false))
+	l.want(apply.StatusOK, r.end(terms))
 }
 
 // Whatever an importer sends, the end changes all or nothing, and leaves a state from which a node can start.
@@ -674,17 +688,17 @@ func TestDamagedPositionsLeaveAValidState(t *testing.T) {
 }
 
 func damagePositions(t *testing.T, pruned ...topic.Name) {
-	l := newBusyQueue(t, state.Limits{})
+	l := newBusyQueue(t, apply.Limits{})
 	r := l.remove("q", pruned...)
 	checkpoint := encoded(l.m.Checkpoint())
 	intact := r.chunks[1]
 	r.begin()
 	terms := r.plan().Terms
 
-	outcomes := map[state.Status]int{}
+	outcomes := map[apply.Status]int{}
 	for i := range intact {
 		for _, flip := range suite.Pick([]byte{0x10}, []byte{0x01, 0x10}, []byte{0x01, 0x02, 0x04, 0x10, 0x80}) {
-			machine, err := state.Restore(state.Limits{}, from(checkpoint))
+			machine, err := state.Restore(apply.Limits{}, from(checkpoint))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -696,14 +710,14 @@ func damagePositions(t *testing.T, pruned ...topic.Name) {
 			status := l.apply(r.end(terms))[0].Status
 			outcomes[status]++
 
-			l.restart(state.Limits{})
+			l.restart(apply.Limits{})
 			if !status.Done() && (l.topic("q") != nil || committed(l.m.View()) != "") {
 				t.Fatalf("byte %d: the end was refused, but has left the topic or an offset", i)
 			}
 		}
 	}
 
-	if outcomes[state.StatusOK] == 0 || outcomes[state.StatusInvalid] == 0 {
+	if outcomes[apply.StatusOK] == 0 || outcomes[apply.StatusInvalid] == 0 {
 		t.Errorf("got %v, want both accepted and refused positions", outcomes)
 	}
 }

@@ -9,12 +9,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/checkpoint"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // newConsumerLog returns a cluster that has the consumer protocol, and a topic with the partitions 1 to 3.
-func newConsumerLog(t *testing.T, limits state.Limits) *log {
+func newConsumerLog(t *testing.T, limits apply.Limits) *log {
 	l := newLog(t, limits)
 	l.apply(state.Encode(&state.Init{ClusterID: "first"}), finalize)
 	l.create("a", 3)
@@ -23,18 +27,18 @@ func newConsumerLog(t *testing.T, limits state.Limits) *log {
 }
 
 // consumer returns a member of the identity p that got all its partitions in its current epoch.
-func consumer(id string, epoch int, partitions ...topic.PartitionID) state.KafkaMember {
-	m := state.KafkaMember{ID: id, Principal: "p"}
+func consumer(id string, epoch int, partitions ...topic.PartitionID) groupstate.KafkaMember {
+	m := groupstate.KafkaMember{ID: id, Principal: "p"}
 	m.Epoch = epoch
 	for _, partition := range partitions {
-		m.Owned = append(m.Owned, state.OwnedPartition{ID: partition, Epoch: epoch})
+		m.Owned = append(m.Owned, groupstate.OwnedPartition{ID: partition, Epoch: epoch})
 	}
 
 	return m
 }
 
 // subscriber returns a member without partitions.
-func subscriber(id, regex string, names ...topic.Name) state.KafkaMember {
+func subscriber(id, regex string, names ...topic.Name) groupstate.KafkaMember {
 	m := consumer(id, 1)
 	m.Regex = regex
 	m.Subscribed = names
@@ -42,8 +46,8 @@ func subscriber(id, regex string, names ...topic.Name) state.KafkaMember {
 	return m
 }
 
-func changeConsumers(revision uint64, epoch int, removed []string, changed ...state.KafkaMember) []byte {
-	return state.Encode(&state.ChangeConsumers{Group: "g", Revision: revision, Epoch: epoch, Assignor: "uniform",
+func changeConsumers(revision uint64, epoch int, removed []string, changed ...groupstate.KafkaMember) []byte {
+	return state.Encode(&groupstate.ChangeConsumers{Group: "g", Revision: revision, Epoch: epoch, Assignor: "uniform",
 		Removed: removed, Changed: changed, By: "p"})
 }
 
@@ -68,7 +72,7 @@ func TestAWrongChangeOfConsumersLeavesNoTrace(t *testing.T) {
 	owner.InstanceID = "i"
 	owner.Owned[1].Revoking = true
 	join := changeConsumers(0, 2, nil, owner)
-	add := func(members ...state.KafkaMember) []byte { return changeConsumers(1, 2, nil, members...) }
+	add := func(members ...groupstate.KafkaMember) []byte { return changeConsumers(1, 2, nil, members...) }
 
 	twin := consumer("n", 2)
 	twin.InstanceID = "i"
@@ -77,40 +81,40 @@ func TestAWrongChangeOfConsumersLeavesNoTrace(t *testing.T) {
 	behind := consumer("n", 2, 3)
 	behind.Epoch = 1
 
-	var crowd []state.KafkaMember
-	for i := range state.KafkaMembersMax {
+	var crowd []groupstate.KafkaMember
+	for i := range groupstate.KafkaMembersMax {
 		crowd = append(crowd, consumer(fmt.Sprint(i), 2))
 	}
 	longName := topic.Name(strings.Repeat("a", topic.MaxBytes))
-	large := subscriber("n", "", slices.Repeat([]topic.Name{longName}, state.KafkaSubscribedMax)...)
+	large := subscriber("n", "", slices.Repeat([]topic.Name{longName}, groupstate.KafkaSubscribedMax)...)
 
 	for _, test := range []struct {
 		name string
 		cmd  []byte
-		want state.Status
+		want apply.Status
 	}{
-		{"a repeat", join, state.StatusFenced},
-		{"a future revision", changeConsumers(2, 2, []string{"m"}), state.StatusFenced},
-		{"an old epoch", changeConsumers(1, 1, []string{"m"}), state.StatusFenced},
-		{"a second owner", add(consumer("n", 2, 1)), state.StatusInvalid},
-		{"a partition that is being revoked", add(consumer("n", 2, 2)), state.StatusInvalid},
-		{"two new owners", add(consumer("m", 2, 3), consumer("n", 2, 3)), state.StatusInvalid},
-		{"a partition twice", add(consumer("n", 2, 3, 3)), state.StatusInvalid},
-		{"a member twice", add(consumer("n", 2), consumer("n", 2)), state.StatusInvalid},
-		{"an instance twice", add(twin), state.StatusInvalid},
-		{"no id", add(consumer("", 2)), state.StatusInvalid},
-		{"another identity", add(stranger), state.StatusInvalid},
-		{"a member ahead of its group", add(consumer("n", 3)), state.StatusInvalid},
-		{"a partition ahead of its member", add(behind), state.StatusInvalid},
-		{"too many members", add(crowd...), state.StatusLimit},
-		{"too many bytes", add(large), state.StatusLimit},
-		{"a classic generation", setGeneration("g", 3), state.StatusConflict},
-		{"a commit from outside", commitOffsets("p", "", 0), state.StatusConflict},
-		{"expiry", deleteKafkaGroup("g", true), state.StatusConflict},
+		{"a repeat", join, apply.StatusFenced},
+		{"a future revision", changeConsumers(2, 2, []string{"m"}), apply.StatusFenced},
+		{"an old epoch", changeConsumers(1, 1, []string{"m"}), apply.StatusFenced},
+		{"a second owner", add(consumer("n", 2, 1)), apply.StatusInvalid},
+		{"a partition that is being revoked", add(consumer("n", 2, 2)), apply.StatusInvalid},
+		{"two new owners", add(consumer("m", 2, 3), consumer("n", 2, 3)), apply.StatusInvalid},
+		{"a partition twice", add(consumer("n", 2, 3, 3)), apply.StatusInvalid},
+		{"a member twice", add(consumer("n", 2), consumer("n", 2)), apply.StatusInvalid},
+		{"an instance twice", add(twin), apply.StatusInvalid},
+		{"no id", add(consumer("", 2)), apply.StatusInvalid},
+		{"another identity", add(stranger), apply.StatusInvalid},
+		{"a member ahead of its group", add(consumer("n", 3)), apply.StatusInvalid},
+		{"a partition ahead of its member", add(behind), apply.StatusInvalid},
+		{"too many members", add(crowd...), apply.StatusLimit},
+		{"too many bytes", add(large), apply.StatusLimit},
+		{"a classic generation", setGeneration("g", 3), apply.StatusConflict},
+		{"a commit from outside", commitOffsets("p", "", 0), apply.StatusConflict},
+		{"expiry", deleteKafkaGroup("g", true), apply.StatusConflict},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := newConsumerLog(t, state.Limits{OneGroupBytes: 2 << 20})
-			l.is(l.apply(join)[0].Status, state.StatusOK)
+			l := newConsumerLog(t, apply.Limits{OneGroupBytes: 2 << 20})
+			l.is(l.apply(join)[0].Status, apply.StatusOK)
 
 			l.want(test.want, test.cmd)
 			if got, want := ownership(l.m.View()), "consumer m:1:2"; got != want {
@@ -121,12 +125,12 @@ func TestAWrongChangeOfConsumersLeavesNoTrace(t *testing.T) {
 }
 
 func TestAGroupChangesItsOwnersAndItsProtocol(t *testing.T) {
-	l := newConsumerLog(t, state.Limits{})
+	l := newConsumerLog(t, apply.Limits{})
 	queue := l.apply(createQueue)[0].Incarnation
-	l.want(state.StatusOK, state.Encode(&state.AttachGroup{Group: "g", By: "p",
-		Rights: state.QueueRights{Queues: []state.QueueRight{{Queue: queue, Consumes: true}}}}))
-	l.want(state.StatusOK, setGeneration("g", 1, "x"))
-	l.want(state.StatusConflict, changeConsumers(0, 2, []string{"x"}, consumer("m", 2)))
+	l.want(apply.StatusOK, state.Encode(&groupstate.AttachGroup{Group: "g", By: "p",
+		Rights: groupstate.QueueRights{Queues: []groupstate.QueueRight{{Queue: queue, Consumes: true}}}}))
+	l.want(apply.StatusOK, setGeneration("g", 1, "x"))
+	l.want(apply.StatusConflict, changeConsumers(0, 2, []string{"x"}, consumer("m", 2)))
 
 	for _, step := range []struct {
 		cmd  []byte
@@ -144,7 +148,7 @@ func TestAGroupChangesItsOwnersAndItsProtocol(t *testing.T) {
 		old := l.m.View()
 		before := ownership(old)
 
-		l.want(state.StatusOK, step.cmd)
+		l.want(apply.StatusOK, step.cmd)
 		if got := ownership(l.m.View()); got != step.want {
 			t.Fatalf("got %q, want %q", got, step.want)
 		}
@@ -159,7 +163,7 @@ func TestAGroupChangesItsOwnersAndItsProtocol(t *testing.T) {
 
 func TestAnOlderEpochCommitsOnlyWhatItsMemberHasOwnedSince(t *testing.T) {
 	member := consumer("m", 5)
-	member.Owned = []state.OwnedPartition{{ID: 1, Epoch: 2, Revoking: true}, {ID: 2, Epoch: 4}}
+	member.Owned = []groupstate.OwnedPartition{{ID: 1, Epoch: 2, Revoking: true}, {ID: 2, Epoch: 4}}
 	away := consumer("away", 5, 3)
 	away.Away = true
 
@@ -178,16 +182,16 @@ func TestAnOlderEpochCommitsOnlyWhatItsMemberHasOwnedSince(t *testing.T) {
 		{"a static member that has left", "p", "away", 5, []topic.PartitionID{3}, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			l := newConsumerLog(t, state.Limits{})
-			l.want(state.StatusOK, changeConsumers(0, 6, nil, member, away))
+			l := newConsumerLog(t, apply.Limits{})
+			l.want(apply.StatusOK, changeConsumers(0, 6, nil, member, away))
 			producer := l.transactional(test.by, "id")
-			l.is(producer.init(), state.StatusOK)
+			l.is(producer.init(), apply.StatusOK)
 
-			commit := state.CommitOffsets{Group: "g", Generation: test.epoch, Member: test.member, By: test.by}
+			commit := groupstate.CommitOffsets{Group: "g", Generation: test.epoch, Member: test.member, By: test.by}
 			for _, id := range test.partitions {
-				commit.Offsets = append(commit.Offsets, state.CommittedOffset{Partition: id})
+				commit.Offsets = append(commit.Offsets, groupstate.CommittedOffset{Partition: id})
 			}
-			stage := state.StageOffsets{TransactionRef: producer.TransactionRef, Adds: true, Commit: commit}
+			stage := groupstate.StageOffsets{TransactionRef: producer.TransactionRef, Adds: true, Commit: commit}
 
 			for _, cmd := range [][]byte{state.Encode(&commit), state.Encode(&stage)} {
 				status := l.apply(cmd)[0].Status
@@ -218,15 +222,15 @@ func TestARegularExpressionIsKeptAsLongAsAName(t *testing.T) {
 			member := subscriber("m", "job.", "named")
 			member.Principal = "worker"
 
-			l := newConsumerLog(t, state.Limits{})
-			l.want(state.StatusOK, changeConsumers(0, 1, nil, member))
+			l := newConsumerLog(t, apply.Limits{})
+			l.want(apply.StatusOK, changeConsumers(0, 1, nil, member))
 			for _, cmd := range test.then {
-				l.want(state.StatusOK, cmd)
+				l.want(apply.StatusOK, cmd)
 			}
 
 			view := l.m.View()
 			hasName := slices.Contains(view.MatchingGroups("named"), "g")
-			hasRegex := maps.Collect(view.KafkaRegexes())["g"] == state.KafkaRegex{Principal: "worker", Text: "job."}
+			hasRegex := maps.Collect(view.KafkaRegexes())["g"] == groupstate.KafkaRegex{Principal: "worker", Text: "job."}
 			if hasName != test.want || hasRegex != test.want {
 				t.Errorf("the group has the name: %t, and the expression: %t; want %t", hasName, hasRegex, test.want)
 			}
@@ -239,23 +243,23 @@ func TestARegularExpressionIsKeptAsLongAsAName(t *testing.T) {
 
 // The backup is older than the group, so nothing in it tells which epochs the member has had.
 func TestACommitFromBeforeARestoreStaysInvalid(t *testing.T) {
-	offset := state.CommittedOffset{Partition: 1, Offset: 9}
+	offset := groupstate.CommittedOffset{Partition: 1, Offset: 9}
 	lostEpochs := []int{1}
 
-	for _, restoredAt := range []state.Epoch{200, 201} {
-		l := newConsumerLog(t, state.Limits{})
+	for _, restoredAt := range []timeline.Epoch{200, 201} {
+		l := newConsumerLog(t, apply.Limits{})
 		l.recover(restoredAt)
-		l.want(state.StatusFenced, changeConsumers(0, 1, nil, consumer("m", 1, 1)))
+		l.want(apply.StatusFenced, changeConsumers(0, 1, nil, consumer("m", 1, 1)))
 
 		epoch := l.m.View().KafkaEpoch("g") + 1
-		l.want(state.StatusOK, changeConsumers(0, epoch, nil, consumer("m", epoch, 1)))
-		l.want(state.StatusOK, commitOffsets("p", "m", epoch, offset))
+		l.want(apply.StatusOK, changeConsumers(0, epoch, nil, consumer("m", epoch, 1)))
+		l.want(apply.StatusOK, commitOffsets("p", "m", epoch, offset))
 		for _, lost := range lostEpochs {
-			l.want(state.StatusFenced, commitOffsets("p", "m", lost, offset))
+			l.want(apply.StatusFenced, commitOffsets("p", "m", lost, offset))
 		}
 		lostEpochs = append(lostEpochs, epoch)
 
-		l.want(state.StatusOK, changeConsumers(1, epoch+1, []string{"m"}))
+		l.want(apply.StatusOK, changeConsumers(1, epoch+1, []string{"m"}))
 		if got := l.m.View().KafkaEpoch("g"); got != epoch+1 {
 			t.Errorf("the empty group continues from epoch %d, want %d", got, epoch+1)
 		}
@@ -263,17 +267,17 @@ func TestACommitFromBeforeARestoreStaysInvalid(t *testing.T) {
 }
 
 func TestACheckpointWithInconsistentConsumersIsRefused(t *testing.T) {
-	l := newConsumerLog(t, state.Limits{})
-	l.want(state.StatusOK, changeConsumers(0, 1, nil, consumer("member-1", 1), consumer("member-2", 1)))
+	l := newConsumerLog(t, apply.Limits{})
+	l.want(apply.StatusOK, changeConsumers(0, 1, nil, consumer("member-1", 1), consumer("member-2", 1)))
 
 	chunks := encoded(l.m.Checkpoint())
 	for i, chunk := range chunks {
 		chunks[i] = bytes.ReplaceAll(chunk, []byte("member-2"), []byte("member-1"))
 	}
 
-	_, err := state.Restore(state.Limits{}, from(chunks))
-	if !errors.Is(err, state.ErrCheckpoint) {
-		t.Errorf("got %v, want %v", err, state.ErrCheckpoint)
+	_, err := state.Restore(apply.Limits{}, from(chunks))
+	if !errors.Is(err, checkpoint.ErrDamaged) {
+		t.Errorf("got %v, want %v", err, checkpoint.ErrDamaged)
 	}
 }
 
@@ -282,8 +286,8 @@ func TestRefusedRemovalSaysThatStaticMembersStay(t *testing.T) {
 	stopped.InstanceID = "i"
 	stopped.Away = true
 
-	l := newConsumerLog(t, state.Limits{})
-	l.want(state.StatusOK, changeConsumers(0, 1, nil, stopped))
+	l := newConsumerLog(t, apply.Limits{})
+	l.want(apply.StatusOK, changeConsumers(0, 1, nil, stopped))
 
 	refusal := l.apply(deleteKafkaGroup("g", false))[0]
 	if !strings.Contains(refusal.Text, "session timeout") {

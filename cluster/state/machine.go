@@ -5,70 +5,94 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/importstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
+	"github.com/waxwing-mq/waxwing/cluster/state/segmentstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Machine is the replicated state machine. It passes each command to its subject, and holds what spans subjects: the
-// partitions that they append to, the limits and their usage, and the identity and time of the cluster.
+// Machine is the replicated state machine. It passes each command to its subject, or applies it as calls of several.
 type Machine struct {
-	ceilings Limits
+	ceilings apply.Limits
 	view     atomic.Pointer[View] // what View hands out; never changed in place
-	dryRun   bool                 // This machine is a throwaway copy for one call of Try.
-	mu       sync.Mutex           // held by Apply and Adopt, so that Try can read parts and usage
+	mu       sync.Mutex           // held by Apply and Adopt, so that other goroutines can read the subjects
 
 	// trying lets one dry run at a time wait for mu. Otherwise Apply would wait for all of them, before each entry.
 	trying sync.Mutex
 
-	kafkaRoom atomic.Int64 // see KafkaRoom
+	kafkaRoom atomic.Int64          // see KafkaRoom
+	decoded   producerstate.Publish // reused for decoding each publish
 
-	// Owned by Apply.
-	limits Limits // the ceilings, fitted to the memory of the nodes
-	next   View   // the view that the current entry builds
-	parts  map[topic.PartitionID]*partition
-	dirty  []*partition // the partitions that this entry has changed; see markDirty
-	usage  usage
-	slab   []byte // memory for the next stored batches
+	*subjects // owned by Apply
+}
 
-	// The subjects, also owned by Apply.
-	topics       topicMachine
-	producers    producerMachine
-	transactions transactionMachine
-	groups       groupMachine
-	kafkaGroups  kafkaGroupMachine
-	queues       queueMachine
-	schedule     scheduleMachine
-	certificates certificateMachine
-	members      memberMachine
-	segments     segmentMachine
-	tier         tierMachine
-	imports      importMachine
+// subjects is all that entries change.
+type subjects struct {
+	next   View         // the view that the current entry builds
+	limits apply.Limits // the ceilings, fitted to the memory of the nodes
+	check  checker
+
+	timeline     timeline.Machine
+	topics       *topicstate.Machine
+	producers    *producerstate.Machine
+	transactions *txnstate.Machine
+	groups       *groupstate.Machine
+	schedule     *schedulestate.Machine
+	certificates *certstate.Machine
+	members      *memberstate.Machine
+	policy       *policystate.Machine
+	segments     *segmentstate.Machine
+	tier         tierstate.Machine
+	imports      *importstate.Machine
+
+	topicCounts, partitionCounts *apply.Counter // by the creators of the topics
+}
+
+// newSubjects gives each subject its part of a view, and whatever else it may read or change. The subjects take over no
+// partitions, producers or counts from v.
+func newSubjects(v View, limits apply.Limits) *subjects {
+	s := &subjects{next: v, limits: limits, topicCounts: apply.NewCounter(), partitionCounts: apply.NewCounter()}
+	next := &s.next
+
+	s.timeline = timeline.Machine{Point: &next.Point}
+	s.topics = topicstate.New(&next.TopicView)
+	s.producers = producerstate.New(&s.topics.Appender, &next.ImportView, &s.limits, next.inheritedEnd)
+	s.transactions = txnstate.New(&next.TransactionView, &s.topics.Appender, &s.limits)
+	s.groups = groupstate.New(&next.GroupView, &s.topics.Appender, &s.limits)
+	s.schedule = schedulestate.New(&next.ScheduleView, &s.limits)
+	s.certificates = certstate.New(&next.CertificateView, &next.Point, &s.limits)
+	s.members = memberstate.New(&next.MemberView, &next.Point)
+	s.policy = policystate.New(&next.PolicyView, &next.Point, &s.limits)
+	s.segments = segmentstate.New(&next.SegmentView, &next.Point)
+	s.tier = tierstate.Machine{TierView: &next.TierView}
+	s.imports = importstate.New(&next.ImportView, &next.TopicView)
+
+	s.check = checker{View: next, limits: &s.limits, parts: s.topics.Live, groups: &s.groups.Checker,
+		topicCounts: &s.topicCounts.Shares, partitionCounts: &s.partitionCounts.Shares}
+	return s
 }
 
 // New makes an empty machine. Limits must be equal on every node; the zero value is
 // the default.
-func New(l Limits) *Machine {
-	m := &Machine{
-		ceilings: l.withDefaults(),
-		parts:    map[topic.PartitionID]*partition{},
-		usage:    newUsage(),
-		next: View{
-			clusterVersion: format.First,
-			epoch:          FirstEpoch,
-			topicView:      topicView{nextPartition: 1, nextIncarnation: 1},
-			groupView:      groupView{nextGroup: 1},
-			segmentView:    segmentView{segment: 1},
-		},
-	}
+func New(l apply.Limits) *Machine {
+	l = l.WithDefaults()
+	m := &Machine{ceilings: l, subjects: newSubjects(View{}, l)}
 
-	m.connectSubjects()
-	m.limits = m.ceilings
-	m.groups.changedCursors = map[cursorKey]*Cursor{}
-	m.producers.keys = newIdempotencyKeys()
-	m.producers.native = newProducers(m.ceilings)
-	m.producers.kafka = newProducers(m.ceilings)
-	m.producers.kafka.kafka = true
+	m.timeline.SetClusterVersion(format.First)
+	m.timeline.SetEpoch(timeline.FirstEpoch)
+	m.segments.SetActive(1)
+	m.moveIDs(func(uint64) uint64 { return 1 })
+
 	m.publishView()
 	return m
 }
@@ -82,14 +106,8 @@ func (m *Machine) Adopt(other *Machine) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	m.next = other.next
-	m.parts = other.parts
-	m.dirty = other.dirty
-	m.producers.native = other.producers.native
-	m.producers.kafka = other.producers.kafka
-	m.usage = other.usage
-	m.segments.rotatedAt = other.segments.rotatedAt
-	m.producers.keys = other.producers.keys
+	m.subjects = other.subjects
+	m.fitLimits()
 	m.kafkaRoom.Store(0) // The next entry sets it.
 	m.publishView()
 }
@@ -99,9 +117,9 @@ func (m *Machine) Adopt(other *Machine) {
 //
 // A refused command is a result, not an error. An error means that the entry is corrupt or from a newer version. A part
 // of it may have been applied, so the machine must not be used any more, and the node stops.
-func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
-	if index <= m.next.applied {
-		return fmt.Errorf("entry %d does not follow entry %d, the last one applied", index, m.next.applied)
+func (m *Machine) Apply(index uint64, b []byte, e *apply.Effects) error {
+	if index <= m.next.Applied() {
+		return fmt.Errorf("entry %d does not follow entry %d, the last one applied", index, m.next.Applied())
 	}
 
 	in, err := openEntry(b)
@@ -114,13 +132,11 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 
 	// The limits scale with the memory of the smallest node, which the previous entry may have changed.
 	m.fitLimits()
-	m.next.applied = index
+	m.timeline.BeginEntry(index, in.timeMs)
 	m.next.chain = m.next.chain.Next(index, b)
 
-	// Log time never falls, even if an entry has an earlier stamp. Expiry follows log time instead of a timer, so that
-	// every replica forgets the same things at the same entry.
-	m.next.timeMs = max(m.next.timeMs, in.timeMs)
-	m.producers.expire(&m.next)
+	// Expiry follows log time instead of a timer, so that every replica forgets the same things at the same entry.
+	m.producers.Expire()
 
 	for n := 0; ; n++ {
 		cmd, ok, err := in.next()
@@ -139,30 +155,30 @@ func (m *Machine) Apply(index uint64, b []byte, e *Effects) error {
 	}
 
 	// The view is published only now, so readers see all commands of the entry or none.
-	m.flush()
+	m.groups.Flush()
+	m.topics.Flush()
 	m.publishView()
-	m.kafkaRoom.Store(int64(m.producers.kafka.leastRoom()))
+	m.kafkaRoom.Store(int64(m.producers.KafkaRoom()))
 	return nil
 }
 
-// flush copies the changed partitions and cursors into the view, once per entry.
-func (m *Machine) flush() {
-	m.groups.flushCursors()
-	m.usage.endEntry()
-
-	for _, part := range m.dirty {
-		part.dirty = false
-		if m.parts[part.id] == part { // The same entry may have deleted the partition.
-			btree.Set(&m.next.partitions, part.id, part.snapshot())
-		}
-	}
-	clear(m.dirty)
-	m.dirty = m.dirty[:0]
+// fitLimits scales the limits for the next entry to the memory of the smallest node. They can be derived from the
+// state, so checkpoints do not store them.
+func (m *Machine) fitLimits() {
+	m.limits = m.ceilings.ForMemory(m.next.LeastMemory())
+	m.producers.FollowLimits(m.ceilings.Windows)
 }
 
-// publishView makes the built view the current one.
+// publishView makes the built view the current one. Later changes of Machine.next do not affect it.
 func (m *Machine) publishView() {
-	m.next.freeze()
+	m.topics.Freeze()
+	m.transactions.Freeze()
+	m.groups.Freeze()
+	m.schedule.Freeze()
+	m.certificates.Freeze()
+	m.members.Freeze()
+	m.imports.Freeze()
+
 	v := m.next
 	m.view.Store(&v)
 }

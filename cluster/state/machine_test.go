@@ -4,6 +4,9 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -12,17 +15,17 @@ import (
 type log struct {
 	t  testing.TB
 	m  *state.Machine
-	e  state.Effects
+	e  apply.Effects
 	at int64 // stamp of the next entry
 	n  uint64
 }
 
-func newLog(t testing.TB, l state.Limits) *log {
+func newLog(t testing.TB, l apply.Limits) *log {
 	return &log{t: t, m: state.New(l), at: 1_000}
 }
 
 // apply applies commands as one entry and returns their results.
-func (l *log) apply(cmds ...[]byte) []state.Result {
+func (l *log) apply(cmds ...[]byte) []apply.Result {
 	l.t.Helper()
 	b := state.AppendEntryHeader(nil, l.at)
 	for _, c := range cmds {
@@ -34,7 +37,7 @@ func (l *log) apply(cmds ...[]byte) []state.Result {
 
 	l.n++
 	l.e.Reset()
-	var tried state.Result
+	var tried apply.Result
 	var refused bool
 	if len(cmds) == 1 { // so every test also shows that Try is right, and leaves no trace
 		tried, refused = l.m.Try(cmds[0], l.at)
@@ -64,8 +67,8 @@ func (l *log) apply(cmds ...[]byte) []state.Result {
 func (l *log) create(name string, partitions uint32) []topic.PartitionID {
 	l.t.Helper()
 	r := l.apply(state.Encode(
-		&state.CreateTopic{Name: topic.Name(name), Spec: state.Spec{Partitions: partitions}, By: "test"}))[0]
-	if r.Status != state.StatusOK || !r.Created {
+		&state.CreateTopic{Name: topic.Name(name), Spec: protocol.TopicSpec{Partitions: partitions}, By: "test"}))[0]
+	if r.Status != apply.StatusOK || !r.Created {
 		l.t.Fatalf("create %s: %+v", name, r)
 	}
 	return r.Topic.Partitions
@@ -83,17 +86,17 @@ func blob(n int, body string) ([]byte, batch.Info) {
 // publish encodes a publish of n records.
 func publish(part topic.PartitionID, principal string, producer byte, epoch, sequence uint64, n int) []byte {
 	records, info := blob(n, "body")
-	return state.AppendPublish(nil, &state.Publish{Producer: [16]byte{producer}, Principal: principal,
-		SPKI: [32]byte{7}, PolicyVersion: 3, Batches: []state.PublishBatch{{Partition: part, Epoch: epoch,
+	return state.AppendPublish(nil, &producerstate.Publish{Producer: [16]byte{producer}, Principal: principal,
+		SPKI: [32]byte{7}, PolicyVersion: 3, Batches: []producerstate.PublishBatch{{Partition: part, Epoch: epoch,
 			Sequence: sequence, Info: info, Records: records}}})
 }
 
 func TestPublishStoresTheBatch(t *testing.T) {
-	l := newLog(t, state.Limits{})
+	l := newLog(t, apply.Limits{})
 	part := l.create("orders", 1)[0]
 	l.at = 5_000
 	r := l.apply(publish(part, "spiffe://x/client/a", 1, 2, 0, 3), publish(part, "spiffe://x/client/a", 1, 2, 3, 2))
-	if r[1].Status != state.StatusOK || r[1].Offset != 3 || r[1].TimeMs != 5_000 || r[1].Incarnation == 0 {
+	if r[1].Status != apply.StatusOK || r[1].Offset != 3 || r[1].TimeMs != 5_000 || r[1].Incarnation == 0 {
 		t.Fatalf("result: %+v", r[1])
 	}
 

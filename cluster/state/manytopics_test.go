@@ -8,7 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/checkpoint"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -75,14 +79,14 @@ func TestManyTopicsFitInMemory(t *testing.T) {
 func growAll(t *testing.T, m *state.Machine, n int) {
 	t.Helper()
 	at := m.View().Applied()
-	var e state.Effects
+	var e apply.Effects
 	for i := range n {
 		at++
 		e.Reset()
 		cmd := state.Encode(
-			&state.AlterTopic{Name: manyName(i), Spec: state.Spec{Partitions: 2},
+			&state.AlterTopic{Name: manyName(i), Spec: protocol.TopicSpec{Partitions: 2},
 				By: "spiffe://example.org/client/maker"})
-		if err := m.Apply(at, entryOf(cmd), &e); err != nil || e.Results[0].Status != state.StatusOK {
+		if err := m.Apply(at, entryOf(cmd), &e); err != nil || e.Results[0].Status != apply.StatusOK {
 			t.Fatal(err, e.Results)
 		}
 	}
@@ -95,7 +99,7 @@ func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
 	t.Helper()
 	at := m.View().Applied()
 	records, info := blob(1, "x")
-	var e state.Effects
+	var e apply.Effects
 	for i := range n {
 		found, ok := m.View().Topic(manyName(i))
 		if !ok {
@@ -107,13 +111,13 @@ func publishAll(t *testing.T, m *state.Machine, n, index, batches int) {
 			at++
 			e.Reset()
 			cmd := state.AppendPublish(nil,
-				&state.Publish{Producer: [16]byte{byte(i), byte(i >> 8), byte(i >> 16)},
+				&producerstate.Publish{Producer: [16]byte{byte(i), byte(i >> 8), byte(i >> 16)},
 					Principal: fmt.Sprintf("spiffe://example.org/client/service-%03d", i%1000),
-					Batches: []state.PublishBatch{{Partition: p.ID, Sequence: uint64(p.Next), Info: info,
+					Batches: []producerstate.PublishBatch{{Partition: p.ID, Sequence: uint64(p.Next), Info: info,
 						Records: records}}})
 
 			p.Next++
-			if err := m.Apply(at, entryOf(cmd), &e); err != nil || e.Results[0].Status != state.StatusOK {
+			if err := m.Apply(at, entryOf(cmd), &e); err != nil || e.Results[0].Status != apply.StatusOK {
 				t.Fatal(err, e.Results)
 			}
 		}
@@ -135,13 +139,13 @@ func TestManyTopicsSurviveACheckpoint(t *testing.T) {
 
 	for _, chunk := range list {
 		size += len(chunk)
-		if len(chunk) > 2*state.CheckpointChunkBytes {
+		if len(chunk) > 2*checkpoint.ChunkBytes {
 			t.Errorf("a chunk of %d bytes", len(chunk))
 		}
 	}
 
 	start = time.Now()
-	restored, err := state.Restore(state.Limits{}, from(list))
+	restored, err := state.Restore(apply.Limits{}, from(list))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -156,7 +160,7 @@ func TestManyTopicsSurviveACheckpoint(t *testing.T) {
 	}
 
 	growAll(t, restored, 10)
-	var e state.Effects
+	var e apply.Effects
 	cmds := [][]byte{
 		state.Encode(&state.DeleteTopic{Name: manyName(n / 2), By: "x"}),
 		state.Encode(&state.CreateTopic{Name: manyName(n / 2), By: "x"}),
@@ -198,7 +202,7 @@ func TestLimitsThatForgetAreDocumented(t *testing.T) {
 	rows := []string{"remembered producers |", "producers of one identity |", "pairs of producer and partition |",
 		"idle transactional ids |"}
 	for _, memory := range []uint64{256 << 20, 1 << 30, 8 << 30} {
-		l := state.LimitsWith(memory)
+		l := apply.Limits{}.WithDefaults().ForMemory(memory)
 		values := []int{l.Producers, min(l.Producers, l.PrincipalProducers), l.Windows, l.TransactionalIDs}
 		for i, value := range values {
 			rows[i] += fmt.Sprintf(" %d |", value)

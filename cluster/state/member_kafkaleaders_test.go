@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -20,7 +23,7 @@ type electing struct {
 func (c *electing) do(cmd []byte) {
 	c.t.Helper()
 	entry := state.AppendCommand(c.View().AppendEntryHeader(nil, c.now.UnixMilli()), cmd)
-	if err := c.Apply(c.View().Applied()+1, entry, new(state.Effects)); err != nil {
+	if err := c.Apply(c.View().Applied()+1, entry, new(apply.Effects)); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -28,12 +31,12 @@ func (c *electing) do(cmd []byte) {
 func (c *electing) run(d time.Duration) {
 	for i := range int(d / (100 * time.Millisecond)) {
 		c.now = c.now.Add(100 * time.Millisecond)
-		c.do(state.Encode(&state.SetKafkaLeaders{Leader: fmt.Sprint("n", i)}))
+		c.do(state.Encode(&memberstate.SetKafkaLeaders{Leader: fmt.Sprint("n", i)}))
 	}
 }
 
-func recoveredAt(t *testing.T, now time.Time, least state.Epoch) *electing {
-	c := &electing{Machine: state.New(state.Limits{}), t: t, now: now}
+func recoveredAt(t *testing.T, now time.Time, least timeline.Epoch) *electing {
+	c := &electing{Machine: state.New(apply.Limits{}), t: t, now: now}
 	c.do(state.Encode(&state.Init{ClusterID: "old", Version: format.Latest}))
 	c.do(state.Encode(&state.Recover{From: "old", Cluster: "new", Epoch: c.View().NextEpoch(now, least)}))
 	c.now = c.now.Add(2 * time.Second) // the nodes start
@@ -42,7 +45,7 @@ func recoveredAt(t *testing.T, now time.Time, least state.Epoch) *electing {
 
 func TestNextEpochExceedsTheFastestLeaderChanges(t *testing.T) {
 	start := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
-	for _, least := range []state.Epoch{0, 1_900_000_000} {
+	for _, least := range []timeline.Epoch{0, 1_900_000_000} {
 		c := recoveredAt(t, start, least)
 		backup := c.View()
 		c.run(time.Minute)
@@ -61,11 +64,11 @@ func TestNextEpochExceedsTheFastestLeaderChanges(t *testing.T) {
 
 func TestUnfenceExceedsTheLeaderEpochsOfTheSuccessor(t *testing.T) {
 	start := time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
-	for _, least := range []state.Epoch{0, 1_900_000_000} {
+	for _, least := range []timeline.Epoch{0, 1_900_000_000} {
 		successor := recoveredAt(t, start, least)
 		successor.run(time.Minute)
 
-		old := &electing{Machine: state.New(state.Limits{}), t: t, now: successor.now}
+		old := &electing{Machine: state.New(apply.Limits{}), t: t, now: successor.now}
 		old.do(state.Encode(&state.Init{ClusterID: "old", Version: format.Latest}))
 		old.do(state.Encode(&state.AddFence{
 			Fence: protocol.Fence{Old: "old", New: "new", Epoch: uint32(successor.View().Epoch())}}))

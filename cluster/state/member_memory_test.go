@@ -5,15 +5,17 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // TestLimitsFollowTheSmallestNode: the limits come from the log alone, so they are the same after a checkpoint.
 func TestLimitsFollowTheSmallestNode(t *testing.T) {
-	limits := state.Limits{Topics: 3200, Producers: 320}
+	limits := apply.Limits{Topics: 3200, Producers: 320}
 	l, made := newLog(t, limits), 0
 	set := func(node string, bytes uint64) []byte {
-		return state.Encode(&state.SetMemory{Node: node, Bytes: bytes})
+		return state.Encode(&memberstate.SetMemory{Node: node, Bytes: bytes})
 	}
 
 	wantTopics := func(step string, want int) {
@@ -41,13 +43,13 @@ func TestLimitsFollowTheSmallestNode(t *testing.T) {
 		l.apply(publish(first.Partitions[0], "a", 1+producer, 1, 0, 1))
 	}
 
-	for producer, want := range map[byte]state.Status{1: state.StatusSequence, 11: state.StatusOK} {
+	for producer, want := range map[byte]apply.Status{1: apply.StatusSequence, 11: apply.StatusOK} {
 		if got := l.apply(publish(first.Partitions[0], "a", producer, 1, 1, 1))[0]; got.Status != want {
 			t.Errorf("producer %d of 11, with room for 10: got %+v, want %v", producer, got, want)
 		}
 	}
 
-	l.apply(state.Encode(&state.RemoveMember{Node: "n2"}))
+	l.apply(state.Encode(&memberstate.RemoveMember{Node: "n2"}))
 	wantTopics("the smallest node is removed", 100)
 	l.apply(set("n3", 0))
 	wantTopics("the next one has no limit any more", 200)

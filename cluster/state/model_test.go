@@ -8,6 +8,10 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -120,19 +124,19 @@ func (m *model) victim(newcomer string) modelWho {
 }
 
 func (m *model) expire(ms int64) {
-	for len(m.used) > 0 && m.used[0].ms+state.ProducerTTL.Milliseconds() <= ms {
+	for len(m.used) > 0 && m.used[0].ms+producerstate.ProducerTTL.Milliseconds() <= ms {
 		m.forget(m.used[0].who)
 	}
 }
 
 // publish decides and, if it is accepted, appends.
 func (m *model) publish(p *modelPart, who modelWho, epoch, seq uint64, count uint32,
-	ms int64) (state.Status, modelBatch) {
+	ms int64) (apply.Status, modelBatch) {
 	status, b := m.decideBatch(p, who, epoch, seq, count)
 	switch status {
-	case state.StatusOK:
+	case apply.StatusOK:
 		b = m.append(p, who, epoch, seq, count, ms)
-	case state.StatusDuplicate:
+	case apply.StatusDuplicate:
 		m.touch(who, ms)
 	}
 	return status, b
@@ -147,7 +151,7 @@ func (m *model) append(p *modelPart, who modelWho, epoch, seq uint64, count uint
 }
 
 // decideBatch decides about a batch, and finds the one that it repeats.
-func (m *model) decideBatch(p *modelPart, who modelWho, epoch, seq uint64, count uint32) (state.Status, modelBatch) {
+func (m *model) decideBatch(p *modelPart, who modelWho, epoch, seq uint64, count uint32) (apply.Status, modelBatch) {
 	var known []modelBatch
 	top := uint64(0)
 	for _, b := range p.batches {
@@ -158,7 +162,7 @@ func (m *model) decideBatch(p *modelPart, who modelWho, epoch, seq uint64, count
 	}
 
 	if len(known) > 0 && epoch < top {
-		return state.StatusFenced, modelBatch{}
+		return apply.StatusFenced, modelBatch{}
 	}
 
 	known = slices.DeleteFunc(known, func(b modelBatch) bool { return b.epoch != epoch })
@@ -168,20 +172,20 @@ func (m *model) decideBatch(p *modelPart, who modelWho, epoch, seq uint64, count
 	}
 
 	if seq == want {
-		return state.StatusOK, modelBatch{}
+		return apply.StatusOK, modelBatch{}
 	}
 
-	for _, b := range known[max(0, len(known)-state.WindowBatches):] {
+	for _, b := range known[max(0, len(known)-producerstate.WindowBatches):] {
 		if b.seq == seq && b.count == count {
-			return state.StatusDuplicate, b
+			return apply.StatusDuplicate, b
 		}
 	}
-	return state.StatusSequence, modelBatch{}
+	return apply.StatusSequence, modelBatch{}
 }
 
 // TestModel (G-02): random operations against the model, and views that never change.
 func TestModel(t *testing.T) {
-	published, atomic := 0, map[state.Status]int{}
+	published, atomic := 0, map[apply.Status]int{}
 	for range suite.Pick(4, 10, 100) {
 		checkModel(t, &published, atomic)
 	}
@@ -191,17 +195,17 @@ func TestModel(t *testing.T) {
 	}
 
 	t.Logf("atomic publishes: %v", atomic)
-	for _, status := range []state.Status{state.StatusOK, state.StatusDuplicate, state.StatusConflict} {
+	for _, status := range []apply.Status{apply.StatusOK, apply.StatusDuplicate, apply.StatusConflict} {
 		if atomic[status] == 0 {
 			t.Errorf("no atomic publish was ever %v", status)
 		}
 	}
 }
 
-func checkModel(t *testing.T, published *int, atomic map[state.Status]int) {
+func checkModel(t *testing.T, published *int, atomic map[apply.Status]int) {
 	rapid.Check(t, func(rt *rapid.T) {
 		r := &modelRun{
-			log:   newLog(t, state.Limits{Producers: modelProducers, PrincipalProducers: modelOwn}),
+			log:   newLog(t, apply.Limits{Producers: modelProducers, PrincipalProducers: modelOwn}),
 			model: &model{topics: map[topic.Name]*modelTopic{}}, atomic: atomic,
 		}
 
@@ -228,7 +232,7 @@ func (r *modelRun) restart(rt *rapid.T) {
 	if r.m.View().Applied() == 0 {
 		rt.Skip("nothing was applied")
 	}
-	m, err := state.Restore(state.Limits{Producers: modelProducers, PrincipalProducers: modelOwn},
+	m, err := state.Restore(apply.Limits{Producers: modelProducers, PrincipalProducers: modelOwn},
 		from(encoded(r.m.Checkpoint())))
 	if err != nil {
 		rt.Fatal(err)
@@ -244,7 +248,7 @@ type modelRun struct {
 	old       []*state.View
 	oldText   []string
 	published int
-	atomic    map[state.Status]int // how atomic publishes ended
+	atomic    map[apply.Status]int // how atomic publishes ended
 }
 
 func (r *modelRun) name(rt *rapid.T) topic.Name {
@@ -263,8 +267,8 @@ func (r *modelRun) createTopic(rt *rapid.T) {
 	r.tick(rt)
 	m, n, parts := r.model, r.name(rt), rapid.Uint32Range(1, 3).Draw(rt, "partitions")
 	res := r.apply(state.Encode(
-		&state.CreateTopic{Name: n, Spec: state.Spec{Partitions: parts}, IfNotExists: true}))[0]
-	if res.Created == (m.topics[n] != nil) || res.Status != state.StatusOK {
+		&state.CreateTopic{Name: n, Spec: protocol.TopicSpec{Partitions: parts}, IfNotExists: true}))[0]
+	if res.Created == (m.topics[n] != nil) || res.Status != apply.StatusOK {
 		rt.Fatalf("create %s: %+v", n, res)
 	}
 
@@ -285,8 +289,8 @@ func (r *modelRun) growTopic(rt *rapid.T) {
 	r.tick(rt)
 	parts := uint32(len(t.parts)) + rapid.Uint32Range(0, 2).Draw(rt, "more")
 	res := r.apply(state.Encode(
-		&state.AlterTopic{Name: n, Spec: state.Spec{Partitions: parts}}))[0]
-	if res.Status != state.StatusOK {
+		&state.AlterTopic{Name: n, Spec: protocol.TopicSpec{Partitions: parts}}))[0]
+	if res.Status != apply.StatusOK {
 		rt.Fatalf("grow %s: %+v", n, res)
 	}
 	r.model.grow(t, parts)
@@ -297,7 +301,7 @@ func (r *modelRun) deleteTopic(rt *rapid.T) {
 	n := r.name(rt)
 	t := r.model.topics[n]
 	res := r.apply(state.Encode(&state.DeleteTopic{Name: n}))[0]
-	if (res.Status == state.StatusOK) != (t != nil) {
+	if (res.Status == apply.StatusOK) != (t != nil) {
 		rt.Fatalf("delete %s: %+v", n, res)
 	}
 	if t == nil {
@@ -364,8 +368,8 @@ func (r *modelRun) publishSome(rt *rapid.T) {
 	repeat := rapid.SampledFrom([]int{1, 2, 70}).Draw(rt, "times")
 	for i := range repeat {
 		records, info := blob(int(count), "b")
-		cmds = append(cmds, state.AppendPublish(nil, &state.Publish{Producer: [16]byte{who.id},
-			Principal: who.principal, Batches: []state.PublishBatch{{Partition: p.id, Epoch: epoch,
+		cmds = append(cmds, state.AppendPublish(nil, &producerstate.Publish{Producer: [16]byte{who.id},
+			Principal: who.principal, Batches: []producerstate.PublishBatch{{Partition: p.id, Epoch: epoch,
 				Sequence: seq + uint64(i)*uint64(count), Info: info, Records: records}}}))
 	}
 
@@ -375,7 +379,7 @@ func (r *modelRun) publishSome(rt *rapid.T) {
 		if res.Status != status || res.Status.Done() && (res.Offset != b.offset || res.TimeMs != b.ms) {
 			rt.Fatalf("publish %d: %+v, model %v %+v", i, res, status, b)
 		}
-		if status == state.StatusOK {
+		if status == apply.StatusOK {
 			checkStored(rt, r.e.Appends[stored], p.id, b)
 			stored++
 		}
@@ -387,7 +391,7 @@ func (r *modelRun) publishSome(rt *rapid.T) {
 	}
 }
 
-func checkStored(rt *rapid.T, a state.Append, part topic.PartitionID, want modelBatch) {
+func checkStored(rt *rapid.T, a topicstate.Append, part topic.PartitionID, want modelBatch) {
 	var b batch.Batch
 	if _, err := batch.Parse(a.Raw, &b); err != nil {
 		rt.Fatal(err)
@@ -424,7 +428,7 @@ func (m *model) describe() (s string) {
 }
 
 func describeView(v *state.View) (s string) {
-	v.Topics("", func(t *state.Topic) bool {
+	v.Topics("", func(t *topicstate.Topic) bool {
 		s += fmt.Sprintf("%s#%d", t.Name, t.Incarnation)
 		for i, id := range t.Partitions {
 			p, ok := v.Partition(id)
@@ -443,7 +447,7 @@ func describeView(v *state.View) (s string) {
 // TestViewsWhileApplying: readers and Apply run concurrently (for the race detector), and a reader sees every batch of
 // an entry or none.
 func TestViewsWhileApplying(t *testing.T) {
-	l := newLog(t, state.Limits{})
+	l := newLog(t, apply.Limits{})
 	parts := l.create("t", 2)
 	rounds := uint64(suite.Pick(500, 2_000, 50_000))
 	done := make(chan error, 1)
@@ -475,7 +479,7 @@ func TestViewsWhileApplying(t *testing.T) {
 // TestApplyAllocations guards the hot path: a publish costs its stored batch and no more.
 func TestApplyAllocations(t *testing.T) {
 	const publishes = 1_000
-	l := newLog(t, state.Limits{})
+	l := newLog(t, apply.Limits{})
 	p := newPublisher(l.create("t", 10), 1, 100)
 	var entries [][]byte
 	for range 12 {

@@ -3,6 +3,10 @@ package state
 import (
 	"slices"
 
+	"github.com/waxwing-mq/waxwing/cluster/internal/checkpoint"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 )
@@ -24,7 +28,7 @@ const (
 
 // IsPrereleaseHead reports whether a chunk is the head of a checkpoint that Restore must convert.
 func IsPrereleaseHead(chunk []byte) bool {
-	if !isFirstVersion(chunk) || chunkKind(chunk[1]) != chunkHead {
+	if !isFirstVersion(chunk) || checkpoint.Kind(chunk[1]) != checkpoint.Head {
 		return false
 	}
 	c := codec.NewCursor(chunk[2:])
@@ -58,7 +62,7 @@ func convertPrerelease(chunk []byte) []byte {
 
 	out := slices.Clone(chunk[:2])
 	for c := codec.NewCursor(chunk[2:]); c.More(); {
-		itemTag := tagOf(c)
+		itemTag := checkpoint.TagOf(c)
 		fields := make([][]byte, c.Array(codec.FieldsMax))
 		for i := range fields {
 			before := c.Rest()
@@ -69,7 +73,7 @@ func convertPrerelease(chunk []byte) []byte {
 			return chunk
 		}
 
-		fields = addReleasedFields(chunkKind(chunk[1]), itemTag, fields)
+		fields = addReleasedFields(checkpoint.Kind(chunk[1]), itemTag, fields)
 		out = codec.AppendArray(out, len(fields))
 		out = append(out, slices.Concat(fields...)...)
 	}
@@ -77,23 +81,23 @@ func convertPrerelease(chunk []byte) []byte {
 }
 
 // addReleasedFields adds to the encoded fields of an item those that 0.1.0 has introduced.
-func addReleasedFields(kind chunkKind, itemTag uint64, fields [][]byte) [][]byte {
+func addReleasedFields(kind checkpoint.Kind, itemTag uint64, fields [][]byte) [][]byte {
 	number := func(n uint64) []byte { return codec.AppendUint(nil, n) }
 	emptyList := codec.AppendArray(nil, 0)
 	no := codec.AppendBool(nil, false)
 
 	switch {
-	case kind == chunkHead: // the chain, the epoch, the largest batch and the segments' chains
-		return append(fields, number(0), number(uint64(FirstEpoch)), number(prereleaseBatchBytes), emptyList)
-	case kind == chunkTopics: // Topic.AddedMs
+	case kind == checkpoint.Head: // the chain, the epoch, the largest batch and the segments' chains
+		return append(fields, number(0), number(uint64(timeline.FirstEpoch)), number(prereleaseBatchBytes), emptyList)
+	case kind == checkpoint.Topics: // Topic.AddedMs
 		return append(fields, emptyList)
-	case kind == chunkPartitions: // Cleaning.ForgottenBelow and ForgottenMerges
+	case kind == checkpoint.Partitions: // Cleaning.ForgottenBelow and ForgottenMerges
 		return append(fields, number(0), number(0))
-	case kind == chunkGroups && itemTag == cursorTag && len(fields) > cursorStartField:
+	case kind == checkpoint.Groups && itemTag == groupstate.CursorTag && len(fields) > cursorStartField:
 		return slices.Insert(fields, cursorStartField, number(0))
-	case kind == chunkGroups && itemTag == attemptTag && len(fields) > groupsHeadFields: // Attempt.Reason
+	case kind == checkpoint.Groups && itemTag == groupstate.AttemptTag && len(fields) > groupsHeadFields: // Attempt.Reason
 		return append(fields, codec.AppendStr(nil, ""))
-	case kind == chunkTransactions && itemTag == transactionTag: // Transaction.retired and spoiled
+	case kind == checkpoint.Transactions && itemTag == txnstate.TransactionTag: // Transaction.retired and spoiled
 		return append(fields, no, no)
 	}
 	return fields
@@ -104,4 +108,4 @@ type prereleaseError struct{}
 
 func (prereleaseError) Error() string { return format.ErrPrerelease.Error() }
 
-func (prereleaseError) Unwrap() []error { return []error{format.ErrPrerelease, ErrCheckpoint} }
+func (prereleaseError) Unwrap() []error { return []error{format.ErrPrerelease, checkpoint.ErrDamaged} }

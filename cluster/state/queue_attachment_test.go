@@ -6,24 +6,27 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var (
 	finalize    = state.Encode(&state.FinalizeUpgrade{Version: 2})
-	createQueue = state.Encode(&state.CreateTopic{Name: "q", Spec: state.Spec{Queue: true}})
+	createQueue = state.Encode(&state.CreateTopic{Name: "q", Spec: protocol.TopicSpec{Queue: true}})
 )
 
 func TestFinalizingAttachesWhatCountsOnce(t *testing.T) {
-	l := newLog(t, state.Limits{})
-	l.want(state.StatusOK, createQueue)
-	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "all", Spec: groupSpec(">")}))
-	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "other", Spec: groupSpec("t")}))
-	l.want(state.StatusOK, commitOffsets("p", "", 0, state.CommittedOffset{Partition: 1, Offset: 1e12}))
+	l := newLog(t, apply.Limits{})
+	l.want(apply.StatusOK, createQueue)
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateGroup{Name: "all", Spec: groupSpec(">")}))
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateGroup{Name: "other", Spec: groupSpec("t")}))
+	l.want(apply.StatusOK, commitOffsets("p", "", 0, groupstate.CommittedOffset{Partition: 1, Offset: 1e12}))
 
-	l.want(state.StatusOK, finalize)
-	l.restart(state.Limits{})
+	l.want(apply.StatusOK, finalize)
+	l.restart(apply.Limits{})
 	view := l.m.View()
 	for group, want := range map[topic.Name]bool{"all": true, "g": true, "other": false} {
 		if got := view.Attachment("q", group) != nil; got != want {
@@ -39,8 +42,8 @@ func TestFinalizingAttachesWhatCountsOnce(t *testing.T) {
 		t.Error("an attached group expires")
 	}
 
-	l.want(state.StatusOK, state.Encode(&state.DetachGroup{Queue: "q", Group: "all"}))
-	l.want(state.StatusOK, finalize)
+	l.want(apply.StatusOK, state.Encode(&groupstate.DetachGroup{Queue: "q", Group: "all"}))
+	l.want(apply.StatusOK, finalize)
 	if l.m.View().Attachment("q", "all") != nil {
 		t.Error("finalizing again has undone a detachment")
 	}
@@ -48,23 +51,23 @@ func TestFinalizingAttachesWhatCountsOnce(t *testing.T) {
 
 // A group and a queue are created at the same time, so that neither proposer knows of the other.
 func TestQueueAwaitsAReviewThatHasSeenEveryGroup(t *testing.T) {
-	l := newLog(t, state.Limits{})
-	l.want(state.StatusOK, finalize)
+	l := newLog(t, apply.Limits{})
+	l.want(apply.StatusOK, finalize)
 	beforeQueue := l.m.View().Applied()
-	l.want(state.StatusOK, createQueue)
-	earlyReview := state.Encode(&state.ReviewQueue{Queue: "q", Seen: l.m.View().Applied()})
-	l.want(state.StatusOK, earlyReview)
+	l.want(apply.StatusOK, createQueue)
+	earlyReview := state.Encode(&groupstate.ReviewQueue{Queue: "q", Seen: l.m.View().Applied()})
+	l.want(apply.StatusOK, earlyReview)
 
-	l.want(state.StatusOK, state.Encode(&state.CreateAttachedGroup{Rights: state.QueueRights{Seen: beforeQueue},
-		CreateGroup: state.CreateGroup{Name: "all", Spec: groupSpec(">"), By: "p"}}))
-	l.want(state.StatusOK, earlyReview)
-	l.restart(state.Limits{})
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateAttachedGroup{Rights: groupstate.QueueRights{Seen: beforeQueue},
+		CreateGroup: groupstate.CreateGroup{Name: "all", Spec: groupSpec(">"), By: "p"}}))
+	l.want(apply.StatusOK, earlyReview)
+	l.restart(apply.Limits{})
 	if !l.m.View().AwaitsReview("q") {
 		t.Fatal("the queue may delete, although no review has seen the group")
 	}
 
-	l.want(state.StatusOK, state.Encode(&state.ReviewQueue{Queue: "q", Seen: l.m.View().Applied(),
-		Groups: []state.ReviewedGroup{{Group: "all", By: "p"}}}))
+	l.want(apply.StatusOK, state.Encode(&groupstate.ReviewQueue{Queue: "q", Seen: l.m.View().Applied(),
+		Groups: []groupstate.ReviewedGroup{{Group: "all", By: "p"}}}))
 	if got := len(l.m.View().Queues()); got != 1 {
 		t.Errorf("%d queues may delete after the review, want 1", got)
 	}
@@ -72,24 +75,25 @@ func TestQueueAwaitsAReviewThatHasSeenEveryGroup(t *testing.T) {
 
 // The limit has room for one attachment, so each round fails if an earlier one has left something behind.
 func TestAttachmentsAreLimitedAndFreed(t *testing.T) {
-	l := newLog(t, state.Limits{PrincipalGroupBytes: 300})
-	l.want(state.StatusOK, finalize)
+	l := newLog(t, apply.Limits{PrincipalGroupBytes: 300})
+	l.want(apply.StatusOK, finalize)
 
 	for _, end := range [][]byte{
-		state.Encode(&state.DetachGroup{Queue: "q", Group: "a"}),
-		state.Encode(&state.DeleteGroup{Name: "a"}),
+		state.Encode(&groupstate.DetachGroup{Queue: "q", Group: "a"}),
+		state.Encode(&groupstate.DeleteGroup{Name: "a"}),
 		state.Encode(&state.DeleteTopic{Name: "q"}),
-		state.Encode(&state.AlterGroup{Name: "a", Spec: state.GroupSpec{Topics: []string{"t"}}}),
+		state.Encode(&groupstate.AlterGroup{Name: "a", Spec: protocol.GroupSpec{Topics: []string{"t"}}}),
 	} {
 		queue := l.apply(createQueue)[0].Incarnation
 		create := func(name topic.Name) []byte {
-			return state.Encode(&state.CreateAttachedGroup{CreateGroup: state.CreateGroup{Name: name, Spec: groupSpec("q")},
-				Rights: state.QueueRights{Queues: []state.QueueRight{{Queue: queue, Consumes: true}}}})
+			return state.Encode(&groupstate.CreateAttachedGroup{CreateGroup: groupstate.CreateGroup{Name: name,
+				Spec: groupSpec("q")},
+				Rights: groupstate.QueueRights{Queues: []groupstate.QueueRight{{Queue: queue, Consumes: true}}}})
 		}
 
-		l.want(state.StatusOK, create("a"))
-		l.want(state.StatusLimit, create("b"))
-		l.want(state.StatusOK, end)
+		l.want(apply.StatusOK, create("a"))
+		l.want(apply.StatusLimit, create("b"))
+		l.want(apply.StatusOK, end)
 		if l.m.View().Attachment("q", "a") != nil {
 			t.Errorf("the group is still attached after a command of kind %d", state.CommandKind(end))
 		}
@@ -98,38 +102,38 @@ func TestAttachmentsAreLimitedAndFreed(t *testing.T) {
 
 func TestGroupRemembersItsLastUsers(t *testing.T) {
 	suite.Need(t, suite.Check)
-	l := newLog(t, state.Limits{})
-	l.want(state.StatusOK, finalize)
-	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "a", Spec: groupSpec("q"), By: "creator"}))
+	l := newLog(t, apply.Limits{})
+	l.want(apply.StatusOK, finalize)
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateGroup{Name: "a", Spec: groupSpec("q"), By: "creator"}))
 
-	for count := 1; count <= state.GroupUsersMax+1; count++ {
-		l.want(state.StatusOK, state.Encode(&state.AttachGroup{Group: "a", ID: 1, By: fmt.Sprint(count)}))
-		if got := slices.Contains(l.m.View().GroupUsers("a"), "1"); got != (count <= state.GroupUsersMax) {
+	for count := 1; count <= groupstate.GroupUsersMax+1; count++ {
+		l.want(apply.StatusOK, state.Encode(&groupstate.AttachGroup{Group: "a", ID: 1, By: fmt.Sprint(count)}))
+		if got := slices.Contains(l.m.View().GroupUsers("a"), "1"); got != (count <= groupstate.GroupUsersMax) {
 			t.Fatalf("with %d users, the first is remembered: %t", count, got)
 		}
 	}
-	l.restart(state.Limits{})
+	l.restart(apply.Limits{})
 }
 
 func TestManyChoicesMakeNoPatternTheCreators(t *testing.T) {
-	l := newLog(t, state.Limits{})
-	l.want(state.StatusOK, finalize)
+	l := newLog(t, apply.Limits{})
+	l.want(apply.StatusOK, finalize)
 	queue := l.apply(createQueue)[0].Topic
-	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "a", Spec: groupSpec("t"), By: "admin"}))
-	l.want(state.StatusOK, state.Encode(&state.AlterGroup{Name: "a", Spec: state.GroupSpec{Topics: []string{"q"}},
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateGroup{Name: "a", Spec: groupSpec("t"), By: "admin"}))
+	l.want(apply.StatusOK, state.Encode(&groupstate.AlterGroup{Name: "a", Spec: protocol.GroupSpec{Topics: []string{"q"}},
 		By: "tenant"}))
 
 	var changes [][]byte
-	for i := range state.GroupUsersMax {
-		changes = append(changes, state.Encode(&state.AlterGroup{Name: "a", Spec: state.GroupSpec{DeadLetter: "dead"},
+	for i := range groupstate.GroupUsersMax {
+		changes = append(changes, state.Encode(&groupstate.AlterGroup{Name: "a", Spec: protocol.GroupSpec{DeadLetter: "dead"},
 			By: fmt.Sprint("tenant", i)}))
 	}
 	for _, r := range l.apply(changes...) {
-		if r.Status != state.StatusOK {
+		if r.Status != apply.StatusOK {
 			t.Fatalf("got %s %q, want a change", r.Status, r.Text)
 		}
 	}
-	l.restart(state.Limits{})
+	l.restart(apply.Limits{})
 
 	choosers, anyUser := l.m.View().Choosers("a", queue)
 	if anyUser || !slices.Equal(choosers, []string{"tenant"}) {
@@ -139,12 +143,13 @@ func TestManyChoicesMakeNoPatternTheCreators(t *testing.T) {
 
 func TestAKafkaGroupWithoutOffsetsKeepsItsTopicsThroughARecovery(t *testing.T) {
 	l := numbered(t, 1)
-	l.want(state.StatusOK, finalize)
+	l.want(apply.StatusOK, finalize)
 
-	subscription := state.KafkaProtocol{Name: "range", Metadata: []byte("\x00\x00\x00\x00\x00\x01\x00\x01q")}
-	member := state.KafkaMember{ID: "m", Principal: "p", Protocols: []state.KafkaProtocol{subscription}}
-	l.want(state.StatusOK, state.Encode(&state.SetGeneration{Group: "g", By: "p", KafkaGeneration: state.KafkaGeneration{
-		Generation: 1, ProtocolType: "consumer", Protocol: "range", Members: []state.KafkaMember{member}}}))
+	subscription := groupstate.KafkaProtocol{Name: "range", Metadata: []byte("\x00\x00\x00\x00\x00\x01\x00\x01q")}
+	member := groupstate.KafkaMember{ID: "m", Principal: "p", Protocols: []groupstate.KafkaProtocol{subscription}}
+	l.want(apply.StatusOK, state.Encode(&groupstate.SetGeneration{Group: "g", By: "p",
+		KafkaGeneration: groupstate.KafkaGeneration{
+			Generation: 1, ProtocolType: "consumer", Protocol: "range", Members: []groupstate.KafkaMember{member}}}))
 
 	l.recover(100)
 	if got := l.m.View().MatchingGroups("q"); len(got) != 1 {

@@ -10,13 +10,16 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 )
 
 // This file turns outcomes into the text that recorded logs store. The labels are written out instead of being taken
 // from Go's names, and zero values are omitted. So fields can be renamed or added, but the labels must never change.
 
 // limitFields names the limits that a recorded log can set.
-func limitFields(l *state.Limits) map[string]*int {
+func limitFields(l *apply.Limits) map[string]*int {
 	return map[string]*int{
 		"topics": &l.Topics, "partitions": &l.Partitions, "topic_partitions": &l.TopicPartitions,
 		"producers": &l.Producers, "principal_producers": &l.PrincipalProducers, "windows": &l.Windows,
@@ -44,21 +47,22 @@ func labeled(pairs ...any) string {
 	return strings.Join(words, " ")
 }
 
-func resultText(r *state.Result) string {
+func resultText(r *apply.Result) string {
 	var batches []string
 	for _, b := range r.Batches {
 		batches = append(batches, labeled("status", b.Status.String(), "offset", b.Offset, "time", b.TimeMs,
 			"text", b.Text))
 	}
 
+	outcome := txnstate.OutcomeOf(r)
 	return labeled("status", r.Status.String(), "created", r.Created, "offset", r.Offset, "time", r.TimeMs,
 		"incarnation", r.Incarnation, "policy", r.PolicyVersion, "revocations", r.RevocationVersion, "resets", r.Resets,
 		"count", r.Count, "failed_batch", r.FailedBatch, "due", r.DueMs, "memo", r.Memo, "limit", r.Limit,
 		"offsets", r.Offsets, "batches", batches, "topic", topicText(r.Topic),
-		"transaction", transactionText(r.Transaction), "forgotten", transactionText(r.Forgotten), "text", r.Text)
+		"transaction", transactionText(outcome.Transaction), "forgotten", transactionText(outcome.Forgotten), "text", r.Text)
 }
 
-func topicText(t *state.Topic) string {
+func topicText(t *topicstate.Topic) string {
 	if t == nil {
 		return ""
 	}
@@ -77,7 +81,7 @@ func topicText(t *state.Topic) string {
 		"settings", settings, "partitions", t.Partitions, "added", t.AddedMs) + "}"
 }
 
-func transactionText(t *state.Transaction) string {
+func transactionText(t *txnstate.Transaction) string {
 	if t == nil {
 		return ""
 	}
@@ -92,7 +96,7 @@ func transactionText(t *state.Transaction) string {
 		"index", t.ChangedIndex, "partitions", partitions, "groups", slices.Collect(t.Groups())) + "}"
 }
 
-func effectsText(e *state.Effects) string {
+func effectsText(e *apply.Effects) string {
 	var appends, trimmed []string
 	for _, a := range e.Appends {
 		sum := sha256.Sum256(a.Raw)
@@ -103,11 +107,11 @@ func effectsText(e *state.Effects) string {
 		trimmed = append(trimmed, fmt.Sprintf("%d@%d", low.Partition, low.Low))
 	}
 
-	changed := func(c state.Change) bool { return e.Change&c != 0 }
+	changed := func(c apply.Change) bool { return e.Change&c != 0 }
 	return labeled("appends", appends, "dropped", e.Dropped, "trimmed", trimmed, "rotated", e.SegmentRotated,
-		"merged", e.SegmentsMerged, "topics", changed(state.ChangedTopics), "policy", changed(state.ChangedPolicy),
-		"revocations", changed(state.ChangedRevocations), "members", changed(state.ChangedMembers),
-		"tickets", changed(state.ChangedTickets), "groups", changed(state.ChangedGroups))
+		"merged", e.SegmentsMerged, "topics", changed(apply.ChangedTopics), "policy", changed(apply.ChangedPolicy),
+		"revocations", changed(apply.ChangedRevocations), "members", changed(apply.ChangedMembers),
+		"tickets", changed(apply.ChangedTickets), "groups", changed(apply.ChangedGroups))
 }
 
 // usageTexts returns the accounting for each limit. Checkpoints do not store it, so digests do not cover it.
@@ -115,7 +119,7 @@ func usageTexts(m *state.Machine) map[string]string {
 	texts := map[string]string{}
 	for _, use := range m.Uses(math.MaxInt, math.MaxInt, m.View().TimeMs()) {
 		// No command depends on this count. It is an estimate for proposers, and can be lower after a restart.
-		if use.Limit == state.LimitKafkaProducers {
+		if use.Limit == apply.LimitKafkaProducers {
 			use.All = 0
 			use.Most = 0
 		}

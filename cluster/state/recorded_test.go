@@ -15,6 +15,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 )
 
 // recordedDir holds logs together with the outcomes that the program which froze their cluster version gave them. Each
@@ -126,7 +127,7 @@ func decodeRecordedLog(file []byte) (*recordedLog, error) {
 // replay returns the first difference from the recording. It uses two machines, because a restart rebuilds indexes and
 // counts, and so can both cause a fault and hide one.
 func (l *recordedLog) replay() error {
-	var limits state.Limits
+	var limits apply.Limits
 	for name, value := range l.limits {
 		*limitFields(&limits)[name] = value
 	}
@@ -164,7 +165,7 @@ func (s *recordedStep) check(m *state.Machine) error {
 		return fmt.Errorf("decode the entry: %w", err)
 	}
 
-	var e state.Effects
+	var e apply.Effects
 	if err := m.Apply(s.Index, entry, &e); err != nil {
 		return fmt.Errorf("apply: %w", err)
 	}

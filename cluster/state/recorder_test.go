@@ -18,6 +18,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
@@ -32,7 +33,7 @@ const (
 
 // limitProfiles has the limits of the recorded logs. A refusal early in a workflow hides its later steps, so no single
 // profile reaches every limit.
-var limitProfiles = map[string]state.Limits{
+var limitProfiles = map[string]apply.Limits{
 	"default": {},
 	"counts": {Topics: 7, Partitions: 14, TopicPartitions: 3, Producers: 8, PrincipalProducers: 4, Windows: 14,
 		Batches: 24, IdempotentBatches: 4, PolicyBytes: 12, Revocations: 5, Tokens: 6, RenewalChains: 4, Groups: 7,
@@ -69,7 +70,7 @@ func TestGeneratedLogsReplay(t *testing.T) {
 }
 
 // recordLog generates a log whose seed is its name, and returns its file after checking that it replays.
-func recordLog(t *testing.T, name string, limits state.Limits, first, last format.ClusterVersion, entries int) []byte {
+func recordLog(t *testing.T, name string, limits apply.Limits, first, last format.ClusterVersion, entries int) []byte {
 	t.Helper()
 	var text bytes.Buffer
 	lines := json.NewEncoder(&text)
@@ -83,10 +84,10 @@ func recordLog(t *testing.T, name string, limits state.Limits, first, last forma
 	for n := 1; n <= entries; n++ {
 		// Each version gets an equal part of the log.
 		g.version = first + format.ClusterVersion((n-1)*int(last-first+1)/entries)
-		g.flooding = limits == state.Limits{} && entries-n < len(floods)
+		g.flooding = limits == apply.Limits{} && entries-n < len(floods)
 		index, entry := g.entry(m.View())
 
-		var e state.Effects
+		var e apply.Effects
 		if err := m.Apply(index, entry, &e); err != nil {
 			t.Fatalf("%s: index %d: %v", name, index, err)
 		}

@@ -1,56 +1,63 @@
 package state
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"iter"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/cluster/internal/checkpoint"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
-
-// ErrCheckpoint is wrapped by every error about a checkpoint that is damaged.
-var ErrCheckpoint = errors.New("the checkpoint (the saved state of topics, groups and producers) is damaged")
 
 // restorer builds a machine from chunks. It passes each item to its subject, and keeps the progress of the reading.
 //
 // The read methods each read one item. They return an error if the item does not fit the state so far. If it cannot be
 // decoded, they return nil, and readChunk finds the error in the codec.Cursor.
 type restorer struct {
-	m            *Machine
-	want         itemCounts
-	wantOptional optionalCounts
-	kind         chunkKind // the kind of the last chunk
-	count        uint64    // the number of chunks read so far
+	m     *Machine
+	head  head
+	specs []chunkSpec
+	kind  checkpoint.Kind // the kind of the last chunk
+	count uint64          // the number of chunks read so far
 
-	listedParts  map[topic.PartitionID]*partition // all partitions that the topics list
-	schedulePart *partition                       // the partition of the schedule; nil if there is none
-	groups       *restoredGroups                  // nil before the first chunk of groups
-	credentials  []sharedCredential               // of scheduled records, by their number
-
-	// The last item of each kind. It is needed to check the order, or because the following items belong to it.
-	lastTopic       string
-	lastPartition   topic.PartitionID
-	lastTier        topic.PartitionID
-	lastFinished    *partitionJobs
-	lastKafka       *KafkaGroup
-	lastKeyNode     string
-	lastStandby     string
-	lastProducer    *producer
-	lastTransaction *Transaction
+	topics       *topicstate.Reader
+	producers    *producerstate.Reader
+	members      *memberstate.Reader
+	groups       *groupstate.Reader
+	schedule     *schedulestate.Reader
+	transactions *txnstate.Reader
 }
 
-// optionalCounts are the numbers of items that the first items of optional kinds announce.
-type optionalCounts struct{ nodeKeys, ticketKeys, groups, cursors, scheduled uint64 }
+func newRestorer(l apply.Limits) *restorer {
+	m := New(l)
+	r := &restorer{
+		m:            m,
+		topics:       m.topics.NewReader(m.limits.TopicPartitions),
+		producers:    m.producers.NewReader(),
+		members:      m.members.NewReader(),
+		groups:       m.groups.NewReader(),
+		schedule:     m.schedule.NewReader(m.fitsSchedule),
+		transactions: m.transactions.NewReader(),
+	}
+	r.specs = r.chunkSpecs()
+	return r
+}
 
 // Restore makes a machine from the chunks of a checkpoint. It checks everything: malformed, missing, misplaced or
-// inconsistent items are an error that wraps ErrCheckpoint, or ErrVersion if a newer program wrote them. For
+// inconsistent items are an error that wraps checkpoint.ErrDamaged, or ErrVersion if a newer program wrote them. For
 // chunks of version 1 it may also wrap format.ErrPrerelease, which takes precedence.
-func Restore(l Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
-	r := &restorer{m: New(l), listedParts: map[topic.PartitionID]*partition{}}
+func Restore(l apply.Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
+	r := newRestorer(l)
 	var otherRelease error
 	converts := false
 	for b, err := range chunks {
@@ -89,24 +96,20 @@ func Restore(l Limits, chunks iter.Seq2[[]byte, error]) (*Machine, error) {
 	return r.m, nil
 }
 
-func checkpointError(text string, args ...any) error {
-	return fmt.Errorf("%w: %w", ErrCheckpoint, fmt.Errorf(text, args...))
-}
-
 // readChunk checks that a chunk may follow the previous one, and reads its items into the machine.
 func (r *restorer) readChunk(b []byte) error {
-	b, err := format.Checkpoint.CutHeader(b, ErrCheckpoint)
+	b, err := format.Checkpoint.CutHeader(b, checkpoint.ErrDamaged)
 	if err != nil {
 		return err
 	}
 	if len(b) == 0 {
-		return checkpointError("the chunk has no kind")
+		return checkpoint.Errorf("the chunk has no kind")
 	}
 
-	k := chunkKind(b[0])
-	spec := specAfter(k, r.kind)
+	k := checkpoint.Kind(b[0])
+	spec := specAfter(r.specs, k, r.kind)
 	if spec == nil {
-		return checkpointError("kind %d after kind %d", k, r.kind)
+		return checkpoint.Errorf("kind %d after kind %d", k, r.kind)
 	}
 
 	// A chunk that continues its kind has no header item. It may even be empty, if the last item happened to fill the
@@ -121,11 +124,11 @@ func (r *restorer) readChunk(b []byte) error {
 		if spec.first != nil && !continued && items == 0 {
 			readItem = spec.first
 		}
-		if err := readItem(r, &c); err != nil {
+		if err := readItem(&c); err != nil {
 			return err
 		}
 		if err := c.Err(); err != nil {
-			return checkpointError("kind %d, item %d: %w", k, items, err)
+			return checkpoint.Errorf("kind %d, item %d: %w", k, items, err)
 		}
 		items++
 	}
@@ -134,79 +137,74 @@ func (r *restorer) readChunk(b []byte) error {
 	emptyOptional := spec.optional && !continued && items == 0
 	needsOneItem := !spec.optional && spec.once
 	if emptyOptional || needsOneItem && items != 1 {
-		return checkpointError("kind %d with %d items", k, items)
+		return checkpoint.Errorf("kind %d with %d items", k, items)
 	}
 	return nil
 }
 
 // chunkSpec says how the chunks of one kind are read.
 type chunkSpec struct {
-	kind     chunkKind
-	read     func(*restorer, *codec.Cursor) error // reads one item
-	first    func(*restorer, *codec.Cursor) error // reads the header item, if the kind has one
-	optional bool                                 // the kind is left out if it has no items
-	once     bool                                 // there is only one chunk; if it is not optional, it has one item
+	kind     checkpoint.Kind
+	read     func(*codec.Cursor) error // reads one item
+	first    func(*codec.Cursor) error // reads the header item, if the kind has one
+	optional bool                      // the kind is left out if it has no items
+	once     bool                      // there is only one chunk; if it is not optional, it has one item
 }
 
-// readBy turns a method of a subject into a reader for chunkSpecs.
-func readBy[S subject[S]](read func(S, *restorer, *codec.Cursor) error) func(*restorer, *codec.Cursor) error {
-	return func(r *restorer, c *codec.Cursor) error { return read(subjectOf[S](r.m), r, c) }
-}
-
-// chunkSpecs has the kinds in the order of a checkpoint.
-var chunkSpecs = []chunkSpec{
-	{kind: chunkHead, read: (*restorer).readHead, once: true},
-	{kind: chunkPolicy, read: (*restorer).readPolicy, once: true},
-	{kind: chunkTopics, read: readBy((*topicMachine).readTopic)},
-	{kind: chunkPartitions, read: readBy((*topicMachine).readPartition)},
-	{kind: chunkRevocations, read: readBy((*certificateMachine).readRevocation)},
-	{kind: chunkProducers, read: readBy((*producerMachine).readProducerItem)},
-	{kind: chunkAncestors, read: (*restorer).readAncestor, optional: true},
-	{kind: chunkMembers, read: readBy((*memberMachine).readMember), optional: true},
-	{kind: chunkStandbys, read: readBy((*memberMachine).readStandby), optional: true},
-	{kind: chunkTickets, first: readBy((*memberMachine).readTicketsHead),
-		read: readBy((*memberMachine).readTicket), optional: true, once: true},
-	{kind: chunkGroups, first: readBy((*groupMachine).readGroupsHead),
-		read: readBy((*groupMachine).readGroupItem), optional: true},
-	{kind: chunkSchedule, first: readBy((*scheduleMachine).readScheduleHead),
-		read: readBy((*scheduleMachine).readScheduled), optional: true},
-	{kind: chunkCredentials, read: readBy((*scheduleMachine).readCredential), optional: true},
-	{kind: chunkReadmissions, read: (*restorer).readReadmission, optional: true},
-	{kind: chunkSkipped, read: (*restorer).readSkipped, optional: true},
-	{kind: chunkTime, read: (*restorer).readAdvances, optional: true, once: true},
-	{kind: chunkTokens, read: readBy((*certificateMachine).readToken), optional: true},
-	{kind: chunkRenewalChains, read: readBy((*certificateMachine).readRenewalChain), optional: true},
-	{kind: chunkOrigins, read: readBy((*certificateMachine).readOrigin), optional: true},
-	{kind: chunkLastDays, read: readBy((*certificateMachine).readLastDay), optional: true},
-	{kind: chunkLayout, read: readBy((*segmentMachine).readLayout), optional: true},
-	{kind: chunkIdempotency, read: readBy((*producerMachine).readIdempotencyKey), optional: true},
-	{kind: chunkKafka, read: readBy((*memberMachine).readKafkaAddress), optional: true},
-	{kind: chunkKafkaLeaders, read: readBy((*memberMachine).readKafkaLeaders), optional: true, once: true},
-	{kind: chunkKafkaGroups, read: readBy((*kafkaGroupMachine).readKafkaItem), optional: true},
-	{kind: chunkTransactions, read: readBy((*transactionMachine).readTransaction), optional: true},
-	{kind: chunkAborted, read: readBy((*transactionMachine).readAborted), optional: true},
-	{kind: chunkErasure, read: readBy((*segmentMachine).readErasure), optional: true, once: true},
-	{kind: chunkMemory, read: readBy((*memberMachine).readMemory), optional: true},
-	{kind: chunkFencing, read: (*restorer).readFencing, optional: true, once: true},
-	{kind: chunkTiers, first: readBy((*tierMachine).readTiering), read: readBy((*tierMachine).readTier), optional: true},
-	{kind: chunkQueues, read: readBy((*queueMachine).readQueueReview), optional: true},
-	{kind: chunkAttachments, read: readBy((*queueMachine).readAttachment), optional: true},
-	{kind: chunkHistories, read: readBy((*queueMachine).readGroupHistory), optional: true},
-	{kind: chunkFinished, read: readBy((*queueMachine).readFinished), optional: true},
-	{kind: chunkWriters, read: readBy((*tierMachine).readWriters), optional: true, once: true},
-	{kind: chunkImports, read: readBy((*importMachine).readImport), optional: true},
-	{kind: chunkPositions, read: readBy((*importMachine).readStagedPositions), optional: true},
-	{kind: chunkEnd, read: (*restorer).readEnd, once: true},
+// chunkSpecs returns the kinds in the order of a checkpoint.
+func (r *restorer) chunkSpecs() []chunkSpec {
+	m := r.m
+	return []chunkSpec{
+		{kind: checkpoint.Head, read: r.readHead, once: true},
+		{kind: checkpoint.Policy, read: m.policy.ReadPolicy, once: true},
+		{kind: checkpoint.Topics, read: r.topics.ReadTopic},
+		{kind: checkpoint.Partitions, read: r.topics.ReadPartition},
+		{kind: checkpoint.Revocations, read: m.certificates.ReadRevocation},
+		{kind: checkpoint.Producers, read: r.producers.ReadProducerItem},
+		{kind: checkpoint.Ancestors, read: r.readAncestor, optional: true},
+		{kind: checkpoint.Members, read: r.members.ReadMember, optional: true},
+		{kind: checkpoint.Standbys, read: r.members.ReadStandby, optional: true},
+		{kind: checkpoint.Tickets, first: r.members.ReadTicketsHead, read: r.members.ReadTicket, optional: true, once: true},
+		{kind: checkpoint.Groups, first: r.groups.ReadGroupsHead, read: r.groups.ReadGroupItem, optional: true},
+		{kind: checkpoint.Schedule, first: r.schedule.ReadScheduleHead, read: r.schedule.ReadScheduled, optional: true},
+		{kind: checkpoint.Credentials, read: r.schedule.ReadCredential, optional: true},
+		{kind: checkpoint.Readmissions, read: m.policy.ReadReadmission, optional: true},
+		{kind: checkpoint.Skipped, read: r.readSkipped, optional: true},
+		{kind: checkpoint.Time, read: m.timeline.ReadAdvances, optional: true, once: true},
+		{kind: checkpoint.Tokens, read: m.certificates.ReadToken, optional: true},
+		{kind: checkpoint.RenewalChains, read: m.certificates.ReadRenewalChain, optional: true},
+		{kind: checkpoint.Origins, read: m.certificates.ReadOrigin, optional: true},
+		{kind: checkpoint.LastDays, read: m.certificates.ReadLastDay, optional: true},
+		{kind: checkpoint.Layout, read: m.segments.ReadLayout, optional: true},
+		{kind: checkpoint.Idempotency, read: r.producers.ReadIdempotencyKey, optional: true},
+		{kind: checkpoint.Kafka, read: r.members.ReadKafkaAddress, optional: true},
+		{kind: checkpoint.KafkaLeaders, read: r.members.ReadKafkaLeaders, optional: true, once: true},
+		{kind: checkpoint.KafkaGroups, read: r.groups.ReadKafkaItem, optional: true},
+		{kind: checkpoint.Transactions, read: r.transactions.ReadTransaction, optional: true},
+		{kind: checkpoint.Aborted, read: r.transactions.ReadAborted, optional: true},
+		{kind: checkpoint.Erasure, read: m.segments.ReadErasure, optional: true, once: true},
+		{kind: checkpoint.Memory, read: r.members.ReadMemory, optional: true},
+		{kind: checkpoint.Fencing, read: r.readFencing, optional: true, once: true},
+		{kind: checkpoint.Tiers, first: m.tier.ReadTiering, read: r.topics.ReadTier, optional: true},
+		{kind: checkpoint.Queues, read: r.groups.ReadQueueReview, optional: true},
+		{kind: checkpoint.Attachments, read: r.groups.ReadAttachment, optional: true},
+		{kind: checkpoint.Histories, read: r.groups.ReadGroupHistory, optional: true},
+		{kind: checkpoint.Finished, read: r.groups.ReadFinished, optional: true},
+		{kind: checkpoint.Writers, read: m.tier.ReadWriters, optional: true, once: true},
+		{kind: checkpoint.Imports, read: m.imports.ReadImport, optional: true},
+		{kind: checkpoint.Positions, read: r.groups.ReadStagedPositions, optional: true},
+		{kind: checkpoint.End, read: r.readEnd, once: true},
+	}
 }
 
 // specAfter returns the spec of kind k, or nil if k may not follow kind last.
-func specAfter(k, last chunkKind) *chunkSpec {
-	i := slices.IndexFunc(chunkSpecs, func(s chunkSpec) bool { return s.kind == last })
-	if k == last && i >= 0 && !chunkSpecs[i].once {
-		return &chunkSpecs[i]
+func specAfter(specs []chunkSpec, k, last checkpoint.Kind) *chunkSpec {
+	i := slices.IndexFunc(specs, func(s chunkSpec) bool { return s.kind == last })
+	if k == last && i >= 0 && !specs[i].once {
+		return &specs[i]
 	}
 
-	for _, s := range chunkSpecs[i+1:] {
+	for _, s := range specs[i+1:] {
 		if s.kind == k {
 			return &s
 		}
@@ -219,82 +217,62 @@ func specAfter(k, last chunkKind) *chunkSpec {
 }
 
 func (r *restorer) readHead(c *codec.Cursor) error {
-	v := &r.m.next
-	if read(c, v.headItem(&r.want)) && (v.segment == 0 || v.applied == 0 || v.clusterVersion == 0) {
-		return checkpointError("entry %d, segment %d, cluster version %d", v.applied, v.segment, v.clusterVersion)
+	h := &r.head
+	if !checkpoint.Read(c, h.item) {
+		return nil
 	}
-	return v.clusterVersion.Check()
+	if h.segment == 0 || h.applied == 0 || h.clusterVersion == 0 {
+		return checkpoint.Errorf("entry %d, segment %d, cluster version %d", h.applied, h.segment, h.clusterVersion)
+	}
+
+	m := r.m
+	m.timeline.BeginEntry(h.applied, h.timeMs)
+	m.timeline.SetClusterVersion(h.clusterVersion)
+	m.timeline.SetEpoch(h.epoch)
+	m.topics.SetCounters(h.Counters)
+	m.segments.SetActive(h.segment)
+	m.certificates.SetRevocationVersion(h.revVersion)
+	r.producers.Expect(h.producers, h.windows)
+
+	m.next.clusterID = h.clusterID
+	m.next.clusterNumber = h.clusterNumber
+	m.next.chain = h.chain
+	m.next.segmentChains = h.segmentChains
+	return h.clusterVersion.Check()
 }
 
 func (r *restorer) readEnd(c *codec.Cursor) error {
 	var count uint64
-	if read(c, numbers(&count)) && count != r.count {
-		return checkpointError("the end chunk counts %d chunks, but %d came before it", count, r.count)
+	if checkpoint.Read(c, checkpoint.Numbers(&count)) && count != r.count {
+		return checkpoint.Errorf("the end chunk counts %d chunks, but %d came before it", count, r.count)
 	}
 	return nil
 }
 
 // finish checks that the checkpoint was complete, and rebuilds the state that is derived from it.
 func (r *restorer) finish() error {
-	if r.kind != chunkEnd {
-		return checkpointError("it ends after %d chunks, in kind %d", r.count, r.kind)
+	if r.kind != checkpoint.End {
+		return checkpoint.Errorf("it ends after %d chunks, in kind %d", r.count, r.kind)
 	}
-	if r.groups != nil && !r.groups.counted {
-		return checkpointError("the last item of groups is missing")
-	}
-	if err := r.m.next.checkLayout(); err != nil {
+
+	// The other subjects look their partitions up in the view.
+	if err := r.topics.Finish(r.head.topics, r.head.parts); err != nil {
 		return err
 	}
 
-	// Partitions enter the view only now, because a later chunk than their own adds their tiers.
-	v := &r.m.next
-	for id, part := range r.m.parts {
-		btree.Set(&v.partitions, id, part.snapshot())
-		setByID(&v.nextOffsets, id, part.next)
+	m := r.m
+	for t := range m.next.StoredTopics {
+		m.topicCounts.Add(t.CreatedBy, 1)
+		m.partitionCounts.Add(t.CreatedBy, len(t.Partitions))
 	}
+	r.transactions.Finish()
 
-	if err := r.m.queues.checkQueues(); err != nil {
-		return err
-	}
-	if err := r.m.kafkaGroups.checkKafkaConsumers(); err != nil {
-		return err
-	}
-	if err := r.m.imports.checkImports(); err != nil {
-		return err
-	}
-
-	// A cursor is complete only after the items that follow it.
-	for key, c := range btree.Entries(&v.cursors, "") {
-		v.indexDeaths(readCursorKey(key), nil, c)
-	}
-
-	r.m.usage.rebuild(v)
-	return r.checkCounts(v)
-}
-
-// checkCounts compares the numbers of items with those that were announced.
-func (r *restorer) checkCounts(v *View) error {
-	native, kafka := r.m.producers.native, r.m.producers.kafka
-	for _, count := range []struct {
-		what      string
-		got, want uint64
-	}{
-		{"topics", uint64(btree.Len(&v.topics)), r.want.topics}, {"partitions", uint64(len(r.m.parts)), r.want.parts},
-		{"partitions of topics", uint64(len(r.listedParts)), r.want.parts},
-		{"revocations", uint64(btree.Len(&v.revocations)), r.want.revocations},
-		{"producers", uint64(len(native.byKey) + len(kafka.byKey)), r.want.producers},
-		{"windows", uint64(native.windows.all + kafka.windows.all), r.want.windows},
-		{"nodes", uint64(btree.Len(&v.members)), r.want.members},
-		{"keys of nodes", uint64(len(v.membersWithKeys())), r.wantOptional.nodeKeys},
-		{"ticket keys", uint64(len(v.tickets)), r.wantOptional.ticketKeys},
-		{"groups", uint64(btree.Len(&v.groups)), r.wantOptional.groups},
-		{"cursors", uint64(btree.Len(&v.cursors)), r.wantOptional.cursors},
-		{"scheduled records", uint64(v.ScheduleCount()), r.wantOptional.scheduled},
-	} {
-		if count.got != count.want {
-			return checkpointError("%d %s, should be %d", count.got, count.what, count.want)
-		}
-	}
-
-	return nil
+	return cmp.Or(
+		m.next.CheckLayout(),
+		r.groups.Finish(),
+		m.imports.CheckImports(),
+		checkpoint.CheckCount("revocations", m.next.RevocationCount(), r.head.revocations),
+		r.producers.Finish(),
+		r.members.Finish(r.head.members),
+		r.schedule.Finish())
 }

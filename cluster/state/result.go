@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -28,11 +31,11 @@ const (
 const ResultBytesMax = 512 << 10
 
 // AppendResult encodes r.
-func AppendResult(dst []byte, r *Result) []byte {
-	return codec.AppendStruct(append(dst, resultVersion), r.fields)
+func AppendResult(dst []byte, r *apply.Result) []byte {
+	return codec.AppendStruct(append(dst, resultVersion), func(f *codec.Fields) { resultFields(r, f) })
 }
 
-func (r *Result) fields(f *codec.Fields) {
+func resultFields(r *apply.Result, f *codec.Fields) {
 	codec.UintMax(f, &r.Status, math.MaxUint8)
 	f.Bool(&r.Created)
 	f.Int((*int64)(&r.Offset))
@@ -51,18 +54,18 @@ func (r *Result) fields(f *codec.Fields) {
 	// The topic is optional. An empty array stands for nil.
 	f.Exact(func(f *codec.Fields) {
 		if f.Reading() && !f.Missing() {
-			r.Topic = new(Topic)
+			r.Topic = new(topicstate.Topic)
 		}
 		if r.Topic != nil {
-			r.Topic.item(f)
+			r.Topic.Item(f)
 		}
 	})
 
-	codec.List(f, &r.Offsets, SettleItemsMax, func(f *codec.Fields, at *topic.Offset) { f.Int((*int64)(at)) })
-	codec.Structs(f, &r.Batches, protocol.FramePartitionsMax, (*BatchResult).fields)
+	codec.List(f, &r.Offsets, groupstate.SettleItemsMax, func(f *codec.Fields, at *topic.Offset) { f.Int((*int64)(at)) })
+	codec.Structs(f, &r.Batches, protocol.FramePartitionsMax, batchResultFields)
 }
 
-func (r *BatchResult) fields(f *codec.Fields) {
+func batchResultFields(r *apply.BatchResult, f *codec.Fields) {
 	codec.UintMax(f, &r.Status, math.MaxUint8)
 	f.Int((*int64)(&r.Offset))
 	f.Int(&r.TimeMs)
@@ -71,17 +74,17 @@ func (r *BatchResult) fields(f *codec.Fields) {
 
 // DecodeResult decodes what AppendResult wrote; the result shares no memory with b. Errors wrap ErrMalformed or
 // ErrVersion.
-func DecodeResult(b []byte) (Result, error) {
+func DecodeResult(b []byte) (apply.Result, error) {
 	switch {
 	case len(b) == 0:
-		return Result{}, fmt.Errorf("%w: an empty result", ErrMalformed)
+		return apply.Result{}, fmt.Errorf("%w: an empty result", ErrMalformed)
 	case b[0] != resultVersion:
-		return Result{}, versionError(b[0])
+		return apply.Result{}, versionError(b[0])
 	}
 
-	var r Result
-	if err := codec.ReadStruct(b[1:], r.fields); err != nil {
-		return Result{}, fmt.Errorf("%w: result: %w", ErrMalformed, err)
+	var r apply.Result
+	if err := codec.ReadStruct(b[1:], func(f *codec.Fields) { resultFields(&r, f) }); err != nil {
+		return apply.Result{}, fmt.Errorf("%w: result: %w", ErrMalformed, err)
 	}
 	return r, nil
 }

@@ -13,20 +13,22 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // anyTopic draws a topic with every field.
-func anyTopic(t *rapid.T) *state.Topic {
+func anyTopic(t *rapid.T) *topicstate.Topic {
 	max32, max64 := uint32(1<<32-1), uint64(1<<64-1)
-	return &state.Topic{
+	return &topicstate.Topic{
 		Name:        topic.Name(rapid.StringMatching(`[a-z]{1,20}(\.[a-z]{1,20}){0,3}`).Draw(t, "name")),
 		Incarnation: topic.Incarnation(rapid.Uint64().Draw(t, "incarnation")),
 		CreatedMs:   rapid.Int64Range(0, 253_402_300_799_999).Draw(t, "created"),
 		CreatedBy:   rapid.StringN(-1, -1, 2048).Draw(t, "by"),
-		Spec: state.Spec{Partitions: rapid.Uint32Range(0, max32).Draw(t, "partitions"),
+		Spec: protocol.TopicSpec{Partitions: rapid.Uint32Range(0, max32).Draw(t, "partitions"),
 			MaxAge:   codec.DurationOf(rapid.Uint64Range(0, max64).Draw(t, "age")),
 			MaxBytes: rapid.Uint64().Draw(t, "bytes"), MaxRecords: rapid.Uint64().Draw(t, "records")},
 		Partitions: rapid.SliceOfN(rapid.Map(rapid.Uint64(),
@@ -36,16 +38,16 @@ func anyTopic(t *rapid.T) *state.Topic {
 
 // TestResult: a result comes back as it was, every field of it.
 func TestResult(t *testing.T) {
-	if n := reflect.TypeFor[state.Result]().NumField(); n != 19 { // only the leader gets Transaction and Forgotten
+	if n := reflect.TypeFor[apply.Result]().NumField(); n != 18 { // only the leader gets Detail
 		t.Fatalf("a result has %d fields; does the encoding have them all?", n)
 	}
-	if n := reflect.TypeFor[state.Topic]().NumField(); n != 7 {
+	if n := reflect.TypeFor[topicstate.Topic]().NumField(); n != 7 {
 		t.Fatalf("a topic has %d fields; does the encoding have them all?", n)
 	}
 
 	rapid.Check(t, func(t *rapid.T) {
-		want := state.Result{
-			Status: state.Status(rapid.Uint8().Draw(t, "status")), Created: rapid.Bool().Draw(t, "created"),
+		want := apply.Result{
+			Status: apply.Status(rapid.Uint8().Draw(t, "status")), Created: rapid.Bool().Draw(t, "created"),
 			Offset:            topic.Offset(rapid.Int64().Draw(t, "offset")),
 			TimeMs:            rapid.Int64().Draw(t, "time"),
 			Incarnation:       topic.Incarnation(rapid.Uint64().Draw(t, "incarnation")),
@@ -65,7 +67,7 @@ func TestResult(t *testing.T) {
 		if rapid.Bool().Draw(t, "with offsets") {
 			want.Offsets = rapid.SliceOfN(rapid.Map(rapid.Int64(),
 				func(v int64) topic.Offset { return topic.Offset(v) }), 1, 128).Draw(t, "offsets")
-			want.Batches = []state.BatchResult{{}, {Status: want.Status, Offset: 7, TimeMs: want.TimeMs, Text: "why"}}
+			want.Batches = []apply.BatchResult{{}, {Status: want.Status, Offset: 7, TimeMs: want.TimeMs, Text: "why"}}
 		}
 
 		b := state.AppendResult([]byte("x"), &want)
@@ -87,17 +89,17 @@ func TestResult(t *testing.T) {
 
 // TestResultBounds: the largest result fits, and its text is truncated at a character boundary.
 func TestResultBounds(t *testing.T) {
-	large := state.Topic{Name: topic.Name(strings.Repeat("n", topic.MaxBytes)), Incarnation: 1<<64 - 1,
+	large := topicstate.Topic{Name: topic.Name(strings.Repeat("n", topic.MaxBytes)), Incarnation: 1<<64 - 1,
 		CreatedMs: 253_402_300_799_999, CreatedBy: strings.Repeat("p", 2048),
-		Spec: state.Spec{Partitions: 4096, MaxAge: 1<<63 - 1, MaxBytes: 1<<64 - 1, MaxRecords: 1<<64 - 1}}
+		Spec: protocol.TopicSpec{Partitions: 4096, MaxAge: 1<<63 - 1, MaxBytes: 1<<64 - 1, MaxRecords: 1<<64 - 1}}
 	for range 4096 {
 		large.Partitions = append(large.Partitions, 1<<64-1)
 	}
 
 	b := state.AppendResult(nil,
-		&state.Result{Status: 255, Offset: -1 << 62, TimeMs: -1 << 62, Incarnation: 1<<64 - 1, Memo: 1<<64 - 1,
+		&apply.Result{Status: 255, Offset: -1 << 62, TimeMs: -1 << 62, Incarnation: 1<<64 - 1, Memo: 1<<64 - 1,
 			Text: "x" + strings.Repeat("ü", 3000) + "\xff", Topic: &large,
-			Batches: slices.Repeat([]state.BatchResult{{Status: 255, Offset: -1 << 62, TimeMs: -1 << 62,
+			Batches: slices.Repeat([]apply.BatchResult{{Status: 255, Offset: -1 << 62, TimeMs: -1 << 62,
 				Text: large.CreatedBy}}, protocol.FramePartitionsMax)})
 	if len(b) > state.ResultBytesMax {
 		t.Errorf("%d bytes, the limit is %d", len(b), state.ResultBytesMax)
@@ -109,7 +111,7 @@ func TestResultBounds(t *testing.T) {
 	}
 
 	large.Partitions = append(large.Partitions, 1)
-	if _, err := state.DecodeResult(state.AppendResult(nil, &state.Result{Topic: &large})); !errors.Is(err,
+	if _, err := state.DecodeResult(state.AppendResult(nil, &apply.Result{Topic: &large})); !errors.Is(err,
 		state.ErrMalformed) {
 		t.Errorf("a topic of 4,097 partitions: %v", err)
 	}
@@ -127,10 +129,10 @@ func TestResultBounds(t *testing.T) {
 
 // FuzzResult (P-04): any bytes are refused, or read and written again the same.
 func FuzzResult(f *testing.F) {
-	seeds := [][]byte{state.AppendResult(nil, &state.Result{Offset: 7, TimeMs: 8}),
-		state.AppendResult(nil, &state.Result{Status: state.StatusLimit, Text: "full"}),
+	seeds := [][]byte{state.AppendResult(nil, &apply.Result{Offset: 7, TimeMs: 8}),
+		state.AppendResult(nil, &apply.Result{Status: apply.StatusLimit, Text: "full"}),
 		state.AppendResult(nil,
-			&state.Result{Created: true, Topic: &state.Topic{Name: "a.b", Partitions: []topic.PartitionID{1, 300}}}),
+			&apply.Result{Created: true, Topic: &topicstate.Topic{Name: "a.b", Partitions: []topic.PartitionID{1, 300}}}),
 		{1, 0x98}, nil}
 	if len(seeds) != 5 {
 		f.Fatalf("%d seeds", len(seeds))

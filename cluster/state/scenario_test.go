@@ -13,7 +13,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -59,7 +66,7 @@ func runScenario(t *testing.T, path string) {
 		t.Fatal(err)
 	}
 
-	s := &scenarioRun{log: newLog(t, state.Limits{}), parts: map[string]topic.PartitionID{}}
+	s := &scenarioRun{log: newLog(t, apply.Limits{}), parts: map[string]topic.PartitionID{}}
 	var got strings.Builder
 	for line := range strings.Lines(string(text)) {
 		line, _, _ = strings.Cut(strings.TrimSuffix(line, "\n"), " => ")
@@ -129,7 +136,7 @@ func (s *scenarioRun) line(line string) string {
 
 	switch words[0] {
 	case "limits":
-		s.m = state.New(state.Limits{
+		s.m = state.New(apply.Limits{
 			Topics: int(a.num("topics", 0)), Partitions: int(a.num("partitions", 0)),
 			TopicPartitions: int(a.num("each", 0)),
 			Producers:       int(a.num("producers", 0)), PrincipalProducers: int(a.num("principal", 0)),
@@ -162,7 +169,7 @@ func (s *scenarioRun) command(name string, a args) []byte {
 		return s.group(name, a)
 	}
 
-	spec := state.Spec{
+	spec := protocol.TopicSpec{
 		Partitions: uint32(a.num("partitions", 0)), MaxAge: codec.DurationOf(a.num("max_age", 0)),
 		MaxBytes: a.num("max_bytes", 0), MaxRecords: a.num("max_records", 0),
 	}
@@ -195,31 +202,31 @@ func (s *scenarioRun) command(name string, a args) []byte {
 				By: "test", PartitionsMax: a.num("partitions_max", 0)})
 	case "trim":
 		return state.Encode(
-			&state.Trim{Offsets: []state.LowOffset{{Partition: s.parts[a.pos[0]], Low: topic.Offset(a.num("low", 0))}}})
+			&state.Trim{Offsets: []topicstate.LowOffset{{Partition: s.parts[a.pos[0]], Low: topic.Offset(a.num("low", 0))}}})
 	case "delete":
 		return state.Encode(&state.DeleteTopic{Name: topic.Name(a.pos[0]), Incarnation: inc, By: "test"})
 	case "policy":
 		return state.Encode(
-			&state.SetPolicy{Document: []byte(a.pos[0]), Expect: a.num("expect", 0), Reset: last == "reset",
+			&policystate.SetPolicy{Document: []byte(a.pos[0]), Expect: a.num("expect", 0), Reset: last == "reset",
 				By: a.text("by", "test")})
 	case "member":
 		return state.Encode(
-			&state.SetMember{Member: state.Member{Node: a.text("node", a.pos[0]), Disk: a.text("disk", ""),
+			&memberstate.SetMember{Member: memberstate.Member{Node: a.text("node", a.pos[0]), Disk: a.text("disk", ""),
 				Peer:   a.text("peer", ""),
 				Client: a.text("client", ""), Software: a.text("software", "")}})
 	case "remove":
-		return state.Encode(&state.RemoveMember{Node: a.text("node", a.pos[0])})
+		return state.Encode(&memberstate.RemoveMember{Node: a.text("node", a.pos[0])})
 	case "replace":
-		return state.Encode(&state.ReplaceMember{Node: a.text("node", a.pos[0]), Old: a.text("old", ""),
+		return state.Encode(&memberstate.ReplaceMember{Node: a.text("node", a.pos[0]), Old: a.text("old", ""),
 			Disk: a.text("disk", ""), Peer: a.text("peer", "")})
 	case "standby":
-		return state.Encode(&state.SetStandby{Node: a.text("node", a.pos[0]), Peer: a.text("peer", "")})
+		return state.Encode(&memberstate.SetStandby{Node: a.text("node", a.pos[0]), Peer: a.text("peer", "")})
 	case "recover":
 		return state.Encode(
 			&state.Recover{From: a.text("from", ""), Cluster: a.text("cluster", ""), Node: a.pos[0], Lost: a.pos[1:]})
 	case "encryptionkey":
 		return state.Encode(
-			&state.SetEncryptionKey{Node: a.text("node", a.pos[0]), Key: state.EncryptionKey{byte(a.num("key", 0))}})
+			&memberstate.SetEncryptionKey{Node: a.text("node", a.pos[0]), Key: memberstate.EncryptionKey{byte(a.num("key", 0))}})
 	case "ticket":
 		return ticketCommand(s.t, a.pos)
 	case "revoke":
@@ -227,9 +234,9 @@ func (s *scenarioRun) command(name string, a args) []byte {
 		if err != nil {
 			s.t.Fatal(err)
 		}
-		return state.Encode(&state.Revoke{
+		return state.Encode(&certstate.Revoke{
 			Remove: last == "remove", By: a.text("by", "test"),
-			Entry: state.Revocation{Kind: state.RevocationKind(kind), Value: a.pos[1], Issuer: a.text("issuer", "")},
+			Entry: certstate.Revocation{Kind: protocol.RevocationKind(kind), Value: a.pos[1], Issuer: a.text("issuer", "")},
 		})
 	}
 
@@ -244,7 +251,7 @@ func ticketCommand(t testing.TB, words []string) []byte {
 		t.Fatal(err)
 	}
 
-	c := state.SetTicketKey{Number: number}
+	c := memberstate.SetTicketKey{Number: number}
 	for _, w := range words[1:] {
 		node, key, _ := strings.Cut(w, ":")
 		n, err := strconv.Atoi(key)
@@ -252,7 +259,7 @@ func ticketCommand(t testing.TB, words []string) []byte {
 			t.Fatal(err)
 		}
 		c.Copies = append(c.Copies,
-			state.TicketCopy{Node: node, To: state.EncryptionKey{byte(n)}, Ciphertext: []byte("sealed for " + node)})
+			memberstate.TicketCopy{Node: node, To: memberstate.EncryptionKey{byte(n)}, Ciphertext: []byte("sealed for " + node)})
 	}
 
 	return state.Encode(&c)
@@ -279,14 +286,14 @@ func (s *scenarioRun) publish(a args) string {
 	}
 
 	records, info := blob(int(a.num("n", 1)), "x")
-	c := state.Publish{Producer: [16]byte{byte(a.num("id", 1))}, Principal: a.text("who", "w"),
-		Batches: []state.PublishBatch{{Partition: part, Incarnation: topic.Incarnation(a.num("inc", 0)),
+	c := producerstate.Publish{Producer: [16]byte{byte(a.num("id", 1))}, Principal: a.text("who", "w"),
+		Batches: []producerstate.PublishBatch{{Partition: part, Incarnation: topic.Incarnation(a.num("inc", 0)),
 			Epoch: a.num("epoch", 0), Sequence: a.num("seq", 0), Info: info, Records: records}}}
-	var r state.Result
+	var r apply.Result
 
 	for range a.num("times", 1) {
 		r = s.apply(state.AppendPublish(nil, &c))[0]
-		if len(s.e.Appends) != 0 != (r.Status == state.StatusOK) {
+		if len(s.e.Appends) != 0 != (r.Status == apply.StatusOK) {
 			s.t.Fatalf("%d batches stored with %v", len(s.e.Appends), r.Status)
 		}
 		c.Batches[0].Sequence += uint64(info.Count)
@@ -299,7 +306,7 @@ func (s *scenarioRun) publish(a args) string {
 }
 
 // describe formats a result, and what changed.
-func (s *scenarioRun) describe(r state.Result) string {
+func (s *scenarioRun) describe(r apply.Result) string {
 	w := []string{r.Status.String()}
 	if r.Created {
 		w = append(w, "created")
@@ -353,7 +360,7 @@ func (s *scenarioRun) look(what string, a args) string {
 			from = a.pos[0]
 		}
 
-		v.Topics(from, func(t *state.Topic) bool {
+		v.Topics(from, func(t *topicstate.Topic) bool {
 			w = append(w, fmt.Sprintf("%s#%d", t.Name, t.Incarnation))
 			return true
 		})

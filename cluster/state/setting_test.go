@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -12,7 +14,7 @@ import (
 // TestNewSettingWaitsForTheUpgrade: a command with a setting that some nodes may not know is not proposed, and its
 // default is not stored, until the cluster version has it. Commands without it are as before.
 func TestNewSettingWaitsForTheUpgrade(t *testing.T) {
-	added, err := setting.Topic.Find(new(state.Spec), "tombstone_age")
+	added, err := setting.Topic.Find(new(protocol.TopicSpec), "tombstone_age")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -20,8 +22,8 @@ func TestNewSettingWaitsForTheUpgrade(t *testing.T) {
 	added.Since++
 	defer func() { added.Since-- }()
 
-	m, e := state.New(state.Limits{}), new(state.Effects)
-	plain := state.Encode(&state.CreateTopic{Name: "a", Spec: state.Spec{Compact: true}})
+	m, e := state.New(apply.Limits{}), new(apply.Effects)
+	plain := state.Encode(&state.CreateTopic{Name: "a", Spec: protocol.TopicSpec{Compact: true}})
 	if err := m.Apply(1, entryOf(plain), e); err != nil || e.Results[0].Topic.Spec.TombstoneAge != 0 {
 		t.Fatalf("%+v, %v; want a topic without the new default", e.Results, err)
 	}
@@ -29,10 +31,10 @@ func TestNewSettingWaitsForTheUpgrade(t *testing.T) {
 		t.Error("a command without the new setting needs an upgrade")
 	}
 
-	spec := state.Spec{Compact: true, TombstoneAge: time.Hour}
+	spec := protocol.TopicSpec{Compact: true, TombstoneAge: time.Hour}
 	for i, cmd := range [][]byte{
 		state.Encode(&state.CreateTopic{Name: "b", Spec: spec}),
-		state.Encode(&state.CreateTopics{Names: []topic.Name{"b", "c"}, Specs: []state.Spec{{}, spec}}),
+		state.Encode(&state.CreateTopics{Names: []topic.Name{"b", "c"}, Specs: []protocol.TopicSpec{{}, spec}}),
 		state.Encode(&state.AlterTopic{Name: "a", Spec: spec}),
 		state.Encode(&state.AlterTopic{Name: "a", Reset: []string{"tombstone_age"}}),
 	} {

@@ -6,6 +6,11 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 )
 
 // nameOf returns the name of a command's kind.
@@ -40,10 +45,10 @@ func TestNodeDescribesItself(t *testing.T) {
 		cmd  []byte
 		want string
 	}{
-		{state.Encode(&state.SetMemory{Node: "n4", Bytes: 1}), "n4"},
-		{state.Encode(&state.SetKafkaAddress{Node: "n4", Address: "n4:9093"}), "n4"},
-		{state.Encode(&state.SetMemory{Node: "n4"})[:4], ""},
-		{state.Encode(&state.RemoveMember{Node: "n4"}), ""},
+		{state.Encode(&memberstate.SetMemory{Node: "n4", Bytes: 1}), "n4"},
+		{state.Encode(&memberstate.SetKafkaAddress{Node: "n4", Address: "n4:9093"}), "n4"},
+		{state.Encode(&memberstate.SetMemory{Node: "n4"})[:4], ""},
+		{state.Encode(&memberstate.RemoveMember{Node: "n4"}), ""},
 		{nil, ""},
 	} {
 		if node, ok := state.DescribedNode(c.cmd); node != c.want || ok != (c.want != "") {
@@ -55,13 +60,15 @@ func TestNodeDescribesItself(t *testing.T) {
 func TestOnlyRoutineCommandsAreLeftOutOfTheArchivesList(t *testing.T) {
 	for want, cmds := range map[bool][][]byte{
 		true: {state.Encode(&state.PurgeTopic{By: "a"}), state.Encode(&state.BeginErase{By: "a"}),
-			state.Encode(&state.ResetOffsets{CommitOffsets: state.CommitOffsets{By: "a"}}),
-			state.Encode(&state.AbortTransaction{By: "a", NewProducer: 1}), state.Encode(&state.CancelScheduled{Admin: "a"}),
-			state.Encode(&state.DeleteKafkaGroup{By: "a"}), state.Encode(&state.DeleteOffsets{By: "a"}),
-			state.Encode(&state.RemoveToken{By: "a"}), state.Encode(&state.RemoveMember{By: "a"}),
-			state.Encode(&state.ReplaceMember{By: "a"})},
-		false: {state.Encode(&state.Trim{}), state.Encode(&state.BeginErase{}), state.Encode(&state.CommitOffsets{By: "a"}),
-			state.Encode(&state.AbortTransaction{NewProducer: 1}), state.Encode(&state.CancelScheduled{By: "a"})},
+			state.Encode(&groupstate.ResetOffsets{CommitOffsets: groupstate.CommitOffsets{By: "a"}}),
+			state.Encode(&txnstate.AbortTransaction{By: "a", NewProducer: 1}),
+			state.Encode(&schedulestate.CancelScheduled{Admin: "a"}),
+			state.Encode(&groupstate.DeleteKafkaGroup{By: "a"}), state.Encode(&groupstate.DeleteOffsets{By: "a"}),
+			state.Encode(&certstate.RemoveToken{By: "a"}), state.Encode(&memberstate.RemoveMember{By: "a"}),
+			state.Encode(&memberstate.ReplaceMember{By: "a"})},
+		false: {state.Encode(&state.Trim{}), state.Encode(&state.BeginErase{}),
+			state.Encode(&groupstate.CommitOffsets{By: "a"}),
+			state.Encode(&txnstate.AbortTransaction{NewProducer: 1}), state.Encode(&schedulestate.CancelScheduled{By: "a"})},
 	} {
 		for _, cmd := range cmds {
 			entry := entryOf(cmd)

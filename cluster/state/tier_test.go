@@ -10,7 +10,11 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -22,40 +26,41 @@ type tierLog struct {
 }
 
 func newTierLog(t testing.TB) *tierLog {
-	l := &tierLog{log: newLog(t, state.Limits{})}
+	l := &tierLog{log: newLog(t, apply.Limits{})}
 	l.apply(state.Encode(&state.Init{ClusterID: "first", Number: 1, Version: format.Latest}))
 	l.id = l.create("a", 1)[0]
-	l.is(l.alter(state.Spec{Tiered: true}), state.StatusOK)
+	l.is(l.alter(protocol.TopicSpec{Tiered: true}), apply.StatusOK)
 	l.apply(publish(l.id, "p", 1, 0, 0, 100))
-	l.want(state.StatusOK, state.Encode(&state.BeginTiering{ID: "bucket"}))
+	l.want(apply.StatusOK, state.Encode(&state.BeginTiering{ID: "bucket"}))
 	return l
 }
 
-func (l *tierLog) alter(spec state.Spec, reset ...string) state.Status {
+func (l *tierLog) alter(spec protocol.TopicSpec, reset ...string) apply.Status {
 	return l.apply(state.Encode(&state.AlterTopic{Name: "a", Spec: spec, Reset: reset}))[0].Status
 }
 
 func (l *tierLog) purge(low topic.Offset) {
-	l.apply(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: l.id, Low: low}}}))
+	l.apply(state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: l.id, Low: low}}}))
 }
 
 // offload returns the command of a leader that has begun to upload now. Each record has 10 bytes.
 func (l *tierLog) offload(end topic.Offset) *state.ChangeTiers {
 	p, _ := l.m.View().Partition(l.id)
-	c := state.TierChange{Partition: l.id, Low: p.Low, Bytes: 10 * uint64(end-p.Low)}
-	object := state.TierLink{Base: p.Local(), Next: end, Bytes: 10 * uint64(end-p.Local()), TotalBytes: 10 * uint64(end)}
+	c := tierstate.TierChange{Partition: l.id, Low: p.Low, Bytes: 10 * uint64(end-p.Low)}
+	object := tierstate.TierLink{Base: p.Local(), Next: end, Bytes: 10 * uint64(end-p.Local()),
+		TotalBytes: 10 * uint64(end)}
 	if p.Tier != nil {
 		c.Before = p.Tier.End
 		object.Number = p.Tier.Links[len(p.Tier.Links)-1].Number + 1
 	}
 	if end > p.Local() {
-		c.Objects = []state.TierLink{object}
+		c.Objects = []tierstate.TierLink{object}
 	}
-	return &state.ChangeTiers{ID: "bucket", At: l.n, Changes: []state.TierChange{c}}
+	return &state.ChangeTiers{ID: "bucket", At: l.n, Changes: []tierstate.TierChange{c}}
 }
 
-func (l *tierLog) mark(index uint64, forget ...uint64) state.Status {
-	cmd := &state.ChangeGCSnapshots{ID: "bucket", Add: state.GCSnapshot{Index: index}, Forget: forget}
+func (l *tierLog) mark(index uint64, forget ...uint64) apply.Status {
+	cmd := &tierstate.ChangeGCSnapshots{ID: "bucket", Add: tierstate.GCSnapshot{Index: index}, Forget: forget}
 	return l.apply(state.Encode(cmd))[0].Status
 }
 
@@ -84,7 +89,7 @@ func TestAChangeOfATierAppliesOnlyToWhatItsWriterSaw(t *testing.T) {
 		"a purge in the tier":      {func(l *tierLog, _ change) { l.purge(15) }, "600 bytes from 15, local from 60"},
 		"a purge of the tier":      {func(l *tierLog, _ change) { l.purge(30) }, "local from 30"},
 		"a purge of all":           {func(l *tierLog, _ change) { l.purge(100) }, "local from 100"},
-		"it is no longer tiered":   {func(l *tierLog, _ change) { l.alter(state.Spec{}, "tiered") }, before},
+		"it is no longer tiered":   {func(l *tierLog, _ change) { l.alter(protocol.TopicSpec{}, "tiered") }, before},
 		"a mark":                   {func(l *tierLog, _ change) { l.purge(0); l.mark(l.n) }, before},
 		"a mark of the same state": {func(l *tierLog, _ change) { l.mark(l.n) }, after},
 		"another leader is first": {func(l *tierLog, _ change) { l.apply(state.Encode(l.offload(40))) },
@@ -93,12 +98,12 @@ func TestAChangeOfATierAppliesOnlyToWhatItsWriterSaw(t *testing.T) {
 			"gone"},
 		"it is purged and compacted": {func(l *tierLog, c change) {
 			l.purge(20)
-			l.is(l.alter(state.Spec{Compact: true}, "tiered"), state.StatusOK)
+			l.is(l.alter(protocol.TopicSpec{Compact: true}, "tiered"), apply.StatusOK)
 			c.Changes[0].Before = 0
 		}, "local from 20"},
 		"a transaction is open": {func(l *tierLog, c change) {
 			p := l.transactional("x", "id")
-			l.is(p.init()|p.produce(l.id), state.StatusOK)
+			l.is(p.init()|p.produce(l.id), apply.StatusOK)
 			c.Changes[0].Objects[0].Next = 102
 		}, before},
 
@@ -131,7 +136,7 @@ func TestAChangeOfATierAppliesOnlyToWhatItsWriterSaw(t *testing.T) {
 			if want := l.m.View().Local(l.id); local != want {
 				t.Errorf("the disks keep the records from %d, want %d", local, want)
 			}
-			l.restart(state.Limits{})
+			l.restart(apply.Limits{})
 		})
 	}
 }
@@ -144,14 +149,14 @@ func TestOffloadingDeletesNothing(t *testing.T) {
 	if e := l.m.View().Erasure(); e.DeletedMs != 0 {
 		t.Errorf("an offload asks for erasure: %+v", e)
 	}
-	l.is(l.alter(state.Spec{}, "tiered"), state.StatusOK)
-	l.is(l.alter(state.Spec{Compact: true}), state.StatusInvalid)
-	l.is(l.alter(state.Spec{Queue: true}), state.StatusInvalid)
-	l.want(state.StatusInvalid, state.Encode(&state.CreateTopic{Name: "$own", Spec: state.Spec{Tiered: true}}))
+	l.is(l.alter(protocol.TopicSpec{}, "tiered"), apply.StatusOK)
+	l.is(l.alter(protocol.TopicSpec{Compact: true}), apply.StatusInvalid)
+	l.is(l.alter(protocol.TopicSpec{Queue: true}), apply.StatusInvalid)
+	l.want(apply.StatusInvalid, state.Encode(&state.CreateTopic{Name: "$own", Spec: protocol.TopicSpec{Tiered: true}}))
 	for _, id := range []string{"", "other"} {
-		l.want(state.StatusConflict, state.Encode(&state.BeginTiering{ID: id}))
+		l.want(apply.StatusConflict, state.Encode(&state.BeginTiering{ID: id}))
 	}
-	l.want(state.StatusOK, state.Encode(&state.BeginTiering{ID: "bucket"}))
+	l.want(apply.StatusOK, state.Encode(&state.BeginTiering{ID: "bucket"}))
 	l.recover(0)
 
 	cut := l.offload(60) // retention works in a topic that is no longer tiered
@@ -161,8 +166,8 @@ func TestOffloadingDeletesNothing(t *testing.T) {
 		t.Errorf("after a cut: %s, %+v", got, l.m.View().Erasure())
 	}
 	l.purge(60)
-	l.want(state.StatusOK, state.Encode(&state.BeginTiering{ID: "other"}))
-	l.want(state.StatusConflict, state.Encode(l.offload(80)))
+	l.want(apply.StatusOK, state.Encode(&state.BeginTiering{ID: "other"}))
+	l.want(apply.StatusConflict, state.Encode(l.offload(80)))
 }
 
 func TestAMarkCountsOnlyIfNoTierHasChanged(t *testing.T) {
@@ -176,29 +181,30 @@ func TestAMarkCountsOnlyIfNoTierHasChanged(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Fatalf("got the marks %v, want %v", got, want)
 		}
-		l.restart(state.Limits{})
+		l.restart(apply.Limits{})
 	}
 	stale := l.n
 	l.apply(state.Encode(l.offload(20)))
-	l.is(l.mark(stale), state.StatusConflict)
-	l.is(l.mark(l.n+1), state.StatusConflict)
-	l.want(state.StatusConflict, state.Encode(&state.ChangeGCSnapshots{ID: "other", Add: state.GCSnapshot{Index: l.n}}))
+	l.is(l.mark(stale), apply.StatusConflict)
+	l.is(l.mark(l.n+1), apply.StatusConflict)
+	l.want(apply.StatusConflict, state.Encode(&tierstate.ChangeGCSnapshots{ID: "other",
+		Add: tierstate.GCSnapshot{Index: l.n}}))
 	wantMarks()
 
 	var all []uint64
-	for range state.GCSnapshotsMax {
+	for range tierstate.GCSnapshotsMax {
 		all = append(all, l.n)
-		l.is(l.mark(l.n), state.StatusOK)
+		l.is(l.mark(l.n), apply.StatusOK)
 	}
 	earlier, last := l.m.View(), all[len(all)-1]
-	l.is(l.mark(l.n), state.StatusConflict)
-	l.is(l.mark(last, all[1]), state.StatusConflict)
+	l.is(l.mark(l.n), apply.StatusConflict)
+	l.is(l.mark(last, all[1]), apply.StatusConflict)
 	wantMarks(all...)
 	next := l.n
-	l.is(l.mark(next, all[:len(all)-2]...), state.StatusOK)
+	l.is(l.mark(next, all[:len(all)-2]...), apply.StatusOK)
 	wantMarks(all[len(all)-2], last, next)
-	l.apply(state.Encode(&state.ChangeGCSnapshots{ID: "bucket", Forget: []uint64{last, next}, Swept: math.MaxUint64}))
-	l.apply(state.Encode(&state.ChangeGCSnapshots{ID: "bucket", Swept: 1}))
+	l.apply(state.Encode(&tierstate.ChangeGCSnapshots{ID: "bucket", Forget: []uint64{last, next}, Swept: math.MaxUint64}))
+	l.apply(state.Encode(&tierstate.ChangeGCSnapshots{ID: "bucket", Swept: 1}))
 	wantMarks(all[len(all)-2], next)
 	if swept, old := l.m.View().Tiering().Swept, earlier.Tiering().GCSnapshots[0].Index; swept != next || old != all[0] {
 		t.Errorf("swept is %d, want %d; an earlier view begins with mark %d, want %d", swept, next, old, all[0])
@@ -208,9 +214,9 @@ func TestAMarkCountsOnlyIfNoTierHasChanged(t *testing.T) {
 }
 
 func TestKeysOfTiersAreNeverPrinted(t *testing.T) {
-	key := state.TierKey(bytes.Repeat([]byte{'y'}, 32))
-	change := state.ChangeTiers{Changes: []state.TierChange{{Key: key}}}
-	mark := state.ChangeGCSnapshots{Add: state.GCSnapshot{Key: key}}
+	key := tierstate.TierKey(bytes.Repeat([]byte{'y'}, 32))
+	change := state.ChangeTiers{Changes: []tierstate.TierChange{{Key: key}}}
+	mark := tierstate.ChangeGCSnapshots{Add: tierstate.GCSnapshot{Key: key}}
 	entry := entryOf(state.Encode(&change), state.Encode(&mark))
 	for _, v := range []any{key, &key, change, &mark, state.Describe(entry)} {
 		text, _ := json.Marshal(v)
@@ -228,25 +234,26 @@ const manyTiers = 10_000
 // manyPartitions makes manyTiers partitions, and returns a function that gives each a tier of a terabyte.
 func (l *tierLog) manyPartitions() (offload func()) {
 	const partitions, nowMs = manyTiers, 1_800_000_000_000
-	objects := make([]state.TierLink, state.TierLinksMin+2)
+	objects := make([]tierstate.TierLink, tierstate.TierLinksMin+2)
 	for i := range objects {
-		objects[i] = state.TierLink{Number: 4000 + uint32(i), Base: topic.Offset(i), Next: topic.Offset(i + 1),
+		objects[i] = tierstate.TierLink{Number: 4000 + uint32(i), Base: topic.Offset(i), Next: topic.Offset(i + 1),
 			Bytes: 1 << 28, TotalBytes: 1 << 40, LastMs: nowMs, MaxMs: nowMs,
-			Table: state.ObjectRange{Pos: 1 << 28, Size: 1 << 16,
-				TierObject: state.TierObject{Cluster: strings.Repeat("C", 26), At: 1 << 40, Writer: 1 << 31, Random: 1 << 31}}}
+			Table: tierstate.ObjectRange{Pos: 1 << 28, Size: 1 << 16,
+				TierObject: tierstate.TierObject{Cluster: strings.Repeat("C", 26), At: 1 << 40, Writer: 1 << 31, Random: 1 << 31}}}
 	}
 
 	cmd := &state.ChangeTiers{ID: "bucket"}
 	for i := range partitions / 100 {
 		r := l.apply(state.Encode(&state.CreateTopic{Name: topic.Name(fmt.Sprint("t", i)), By: fmt.Sprint(i),
-			Spec: state.Spec{Partitions: 100, Tiered: true}}))[0]
+			Spec: protocol.TopicSpec{Partitions: 100, Tiered: true}}))[0]
 		for _, id := range r.Topic.Partitions {
 			l.apply(publish(id, fmt.Sprint(i), 1, 0, 0, len(objects)))
-			cmd.Changes = append(cmd.Changes, state.TierChange{Partition: id, Objects: objects, Bytes: 1 << 40, FirstMs: nowMs})
+			cmd.Changes = append(cmd.Changes, tierstate.TierChange{Partition: id, Objects: objects, Bytes: 1 << 40,
+				FirstMs: nowMs})
 		}
 	}
 	return func() {
-		for some := range slices.Chunk(cmd.Changes, state.TierChangesMax) {
+		for some := range slices.Chunk(cmd.Changes, tierstate.TierChangesMax) {
 			l.apply(state.Encode(&state.ChangeTiers{ID: cmd.ID, Changes: some}))
 		}
 	}
@@ -259,7 +266,7 @@ func BenchmarkRestoreTiers(b *testing.B) {
 	restore := func(b *testing.B) {
 		list := encoded(l.m.Checkpoint())
 		for b.Loop() {
-			if _, err := state.Restore(state.Limits{}, from(list)); err != nil {
+			if _, err := state.Restore(apply.Limits{}, from(list)); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -278,8 +285,8 @@ func TestTiersTakeABoundedPartOfACheckpoint(t *testing.T) {
 	size := func() int { return len(slices.Concat(encoded(l.m.Checkpoint())...)) }
 	before := size()
 	offload()
-	l.restart(state.Limits{})
-	const largeEnds = 2 * 8 * state.TierLinksMin * partitions // the offsets here have one byte
+	l.restart(apply.Limits{})
+	const largeEnds = 2 * 8 * tierstate.TierLinksMin * partitions // the offsets here have one byte
 	more := size() - before + largeEnds
 	t.Logf("%d tiers add %d bytes", partitions, more)
 	if _, n := l.m.View().TierBytes(); n != partitions || more > 21_000_000 {
@@ -307,27 +314,27 @@ func TestAPurgeNeverCountsTooFewBytes(t *testing.T) {
 
 func TestRecordsStayGivenUpUntilTheyAreDeleted(t *testing.T) {
 	l := newTierLog(t)
-	giveUp := func(want state.Status, from, end topic.Offset) {
+	giveUp := func(want apply.Status, from, end topic.Offset) {
 		t.Helper()
-		l.want(want, state.Encode(&state.GiveUpRecords{Partition: l.id, Range: state.OffsetRange{From: from, End: end}}))
+		l.want(want, state.Encode(&state.GiveUpRecords{Partition: l.id, Range: topic.OffsetRange{From: from, End: end}}))
 	}
 	wantLost := func(want string) {
 		t.Helper()
-		l.restart(state.Limits{})
+		l.restart(apply.Limits{})
 		if p, _ := l.m.View().Partition(l.id); fmt.Sprint(p.Tier.Lost) != want {
 			t.Errorf("%v are given up, want %s", p.Tier.Lost, want)
 		}
 	}
 
-	giveUp(state.StatusConflict, 0, 1)
+	giveUp(apply.StatusConflict, 0, 1)
 	l.apply(state.Encode(l.offload(50)))
-	giveUp(state.StatusConflict, 40, 51)
-	giveUp(state.StatusConflict, 7, 7)
+	giveUp(apply.StatusConflict, 40, 51)
+	giveUp(apply.StatusConflict, 7, 7)
 
 	underWay := l.offload(60)
-	giveUp(state.StatusOK, 40, 50)
-	giveUp(state.StatusOK, 10, 20)
-	giveUp(state.StatusOK, 20, 25)
+	giveUp(apply.StatusOK, 40, 50)
+	giveUp(apply.StatusOK, 10, 20)
+	giveUp(apply.StatusOK, 20, 25)
 	l.apply(state.Encode(underWay))
 	wantLost("[{10 25} {40 50}]")
 
@@ -337,11 +344,11 @@ func TestRecordsStayGivenUpUntilTheyAreDeleted(t *testing.T) {
 
 func TestAClusterExplainsOnlyTheWritersOfItsHistory(t *testing.T) {
 	l := newTierLog(t)
-	begin := func(id state.WriterID) uint64 {
+	begin := func(id tierstate.WriterID) uint64 {
 		l.apply(state.Encode(&state.BeginWriter{ID: id}))
 		return l.n
 	}
-	want := func(explained bool, id state.WriterID, index uint64) {
+	want := func(explained bool, id tierstate.WriterID, index uint64) {
 		t.Helper()
 		if got := l.m.View().Writers().Explains(id, index); got != explained {
 			t.Errorf("writer %d at entry %d is explained: %v", id, index, got)
@@ -352,7 +359,7 @@ func TestAClusterExplainsOnlyTheWritersOfItsHistory(t *testing.T) {
 	want(false, 1, 1)
 
 	first, second := begin(1), begin(2)
-	l.restart(state.Limits{})
+	l.restart(apply.Limits{})
 	want(true, 0, first-1)
 	want(false, 0, first)
 	want(true, 1, second-1)
@@ -360,10 +367,10 @@ func TestAClusterExplainsOnlyTheWritersOfItsHistory(t *testing.T) {
 	want(true, 2, 1)
 	want(false, 3, 1)
 
-	for id := range state.WriterID(state.WritersMax) {
+	for id := range tierstate.WriterID(tierstate.WritersMax) {
 		begin(100 + id)
 	}
-	l.restart(state.Limits{})
+	l.restart(apply.Limits{})
 	want(true, 2, second) // Objects may outlast the memory of their writer.
 	want(false, 2, l.n)
 }

@@ -1,50 +1,29 @@
 package state
 
 import (
-	"slices"
-
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Spec holds the settings of a topic. In the state, their defaults are filled in.
-type Spec = protocol.TopicSpec
-
-// Topic is one incarnation of a topic. It never changes: altering a topic makes a new value.
-type Topic struct {
-	Name        topic.Name
-	Incarnation topic.Incarnation
-	CreatedMs   int64 // log time, unix ms
-	CreatedBy   string
-	Spec        Spec
-	Partitions  []topic.PartitionID // in the order of their numbers; read-only
-	AddedMs     []int64             // for each partition added after creation, the log time of that; read-only
-}
-
-// PartitionsAt returns how many partitions the topic had at the end of a millisecond of log time.
-func (t *Topic) PartitionsAt(ms int64) uint32 {
-	added, _ := slices.BinarySearch(t.AddedMs, ms+1)
-	return uint32(len(t.Partitions) - len(t.AddedMs) + added)
-}
-
 // CreateTopic creates a topic. If a topic with the same name and settings exists, the command succeeds; with
 // IfNotExists the settings need not be equal.
 type CreateTopic struct {
 	Name          topic.Name
-	Spec          Spec
+	Spec          protocol.TopicSpec
 	IfNotExists   bool
 	By            string
 	TopicsMax     uint64 // the proposing node's limit on topics; with 0, only the machine's limit applies
 	PartitionsMax uint64 // the same for partitions of all topics
 }
 
-func (c *CreateTopic) fields(f *codec.Fields) {
+func (c *CreateTopic) Fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
 	setting.Topic.Fields(f, &c.Spec, nil)
 	f.Bool(&c.IfNotExists)
-	codec.Str(f, &c.By, principalBytesMax)
+	codec.Str(f, &c.By, field.PrincipalBytesMax)
 	codec.Uint(f, &c.TopicsMax)
 	codec.Uint(f, &c.PartitionsMax)
 }
@@ -52,20 +31,23 @@ func (c *CreateTopic) fields(f *codec.Fields) {
 // CreateTopics creates the named topics that do not exist, in order. If some are invalid or beyond a limit, the Result
 // says why the first of them failed. In any case, its Offsets are the positions in Names of the new topics.
 type CreateTopics struct {
-	Names         []topic.Name // at most protocol.FramePartitionsMax
-	Specs         []Spec       // one for each name
+	Names         []topic.Name         // at most protocol.FramePartitionsMax
+	Specs         []protocol.TopicSpec // one for each name
 	By            string
 	TopicsMax     uint64 // as in CreateTopic
 	PartitionsMax uint64
 }
 
-func (c *CreateTopics) fields(f *codec.Fields) {
+func (c *CreateTopics) Fields(f *codec.Fields) {
 	codec.List(f, &c.Names, protocol.FramePartitionsMax, func(f *codec.Fields, name *topic.Name) {
 		codec.Str(f, name, topic.MaxBytes)
 	})
-	codec.List(f, &c.Specs, len(c.Names), func(f *codec.Fields, spec *Spec) { setting.Topic.Fields(f, spec, nil) })
+	codec.List(f, &c.Specs, len(c.Names), func(f *codec.Fields,
+		spec *protocol.TopicSpec) {
+		setting.Topic.Fields(f, spec, nil)
+	})
 	f.Require(len(c.Specs) == len(c.Names), codec.ErrCount)
-	codec.Str(f, &c.By, principalBytesMax)
+	codec.Str(f, &c.By, field.PrincipalBytesMax)
 	codec.Uint(f, &c.TopicsMax)
 	codec.Uint(f, &c.PartitionsMax)
 }
@@ -75,17 +57,17 @@ func (c *CreateTopics) fields(f *codec.Fields) {
 type AlterTopic struct {
 	Name          topic.Name
 	Incarnation   topic.Incarnation // the expected incarnation; 0 accepts any
-	Spec          Spec
+	Spec          protocol.TopicSpec
 	Reset         []string
 	By            string
 	PartitionsMax uint64 // as in CreateTopic
 }
 
-func (c *AlterTopic) fields(f *codec.Fields) {
+func (c *AlterTopic) Fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
 	codec.Uint(f, &c.Incarnation)
 	setting.Topic.Fields(f, &c.Spec, &c.Reset)
-	codec.Str(f, &c.By, principalBytesMax)
+	codec.Str(f, &c.By, field.PrincipalBytesMax)
 	codec.Uint(f, &c.PartitionsMax)
 }
 
@@ -96,8 +78,19 @@ type DeleteTopic struct {
 	By          string
 }
 
-func (c *DeleteTopic) fields(f *codec.Fields) {
+func (c *DeleteTopic) Fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
 	codec.Uint(f, &c.Incarnation)
-	codec.Str(f, &c.By, principalBytesMax)
+	codec.Str(f, &c.By, field.PrincipalBytesMax)
+}
+
+// UnprotectTopic turns the setting Protected off, which no other command does. Repeating it changes nothing.
+type UnprotectTopic struct {
+	Name topic.Name
+	By   string
+}
+
+func (c *UnprotectTopic) Fields(f *codec.Fields) {
+	codec.Str(f, &c.Name, topic.MaxBytes)
+	codec.Str(f, &c.By, field.PrincipalBytesMax)
 }

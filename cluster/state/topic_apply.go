@@ -5,68 +5,93 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// onCreateTopic creates a topic with a new incarnation, which distinguishes it from deleted topics of the same name.
-func (tm *topicMachine) onCreateTopic(c *CreateTopic, e *Effects) Result {
-	m := tm.m
+// checkCreateTopic returns the complete settings of the new topic. If it returns nil, the Result is the answer.
+func (k *checker) checkCreateTopic(c *CreateTopic) (*protocol.TopicSpec, apply.Result) {
 	if _, err := topic.ParseName(string(c.Name)); err != nil {
-		return Result{Status: StatusInvalid, Text: err.Error()}
+		return nil, apply.Result{Status: apply.StatusInvalid, Text: err.Error()}
 	}
 
 	// The defaults are filled in first, because an existing topic is compared with the complete settings.
 	spec := c.Spec
-	err := setting.Topic.Complete(&spec, m.next.clusterVersion)
-	if err := cmp.Or(err, m.tier.checkTiered(c.Name, nil, &spec)); err != nil {
-		return Result{Status: StatusInvalid, Text: err.Error()}
+	err := setting.Topic.Complete(&spec, k.ClusterVersion())
+	if err := cmp.Or(err, k.checkTiered(c.Name, nil, &spec)); err != nil {
+		return nil, apply.Result{Status: apply.StatusInvalid, Text: err.Error()}
 	}
 
 	// An existing topic is handled before the limits, so that a repeat succeeds even at the limit.
-	if t, ok := tm.Topic(c.Name); ok {
-		return resultForExisting(t, spec, c.IfNotExists)
+	if t, ok := k.Topic(c.Name); ok {
+		return nil, resultForExisting(t, spec, c.IfNotExists)
 	}
-	if err := m.next.CheckReserved(c.Name); err != nil {
-		return Result{Status: StatusConflict, Text: err.Error()}
+	if err := k.CheckReserved(c.Name); err != nil {
+		return nil, apply.Result{Status: apply.StatusConflict, Text: err.Error()}
 	}
 
-	r, ok := tm.checkTopicLimits(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions)
-	if !ok || m.dryRun {
+	r, ok := k.checkTopicLimits(c.By, 1, c.TopicsMax, spec.Partitions, c.PartitionsMax, spec.Partitions)
+	if !ok {
+		return nil, r
+	}
+
+	return &spec, r
+}
+
+// onCreateTopic creates a topic with a new incarnation, which distinguishes it from deleted topics of the same name.
+func (m *Machine) onCreateTopic(c *CreateTopic, e *apply.Effects) apply.Result {
+	spec, r := m.check.checkCreateTopic(c)
+	if spec == nil {
 		return r
 	}
 
-	t := &Topic{
+	t := &topicstate.Topic{
 		Name:        c.Name,
-		Incarnation: tm.newIncarnation(),
-		CreatedMs:   m.next.timeMs,
+		Incarnation: m.topics.NewIncarnation(),
+		CreatedMs:   m.next.TimeMs(),
 		CreatedBy:   c.By,
-		Spec:        spec,
+		Spec:        *spec,
 	}
 
-	tm.addPartitions(t)
-	tm.setTopic(t, e)
-	tm.nextGeneration(partitionsAdded(t, 0))
-	return Result{Status: StatusOK, Created: true, Incarnation: t.Incarnation, Topic: t}
+	m.addPartitions(t)
+	m.setTopic(t, e)
+	m.topics.NextGeneration(topicstate.PartitionsAdded(t, 0))
+	return apply.Result{Status: apply.StatusOK, Created: true, Incarnation: t.Incarnation, Topic: t}
 }
 
-func (tm *topicMachine) onCreateTopics(c *CreateTopics, e *Effects) Result {
-	one := CreateTopic{IfNotExists: true, By: c.By, TopicsMax: c.TopicsMax, PartitionsMax: c.PartitionsMax}
-	created := make([]topic.Offset, 0, len(c.Names))
-	var result Result
+// one returns the command for the topic at an index.
+func (c *CreateTopics) one(i int) *CreateTopic {
+	return &CreateTopic{Name: c.Names[i], Spec: c.Specs[i], IfNotExists: true, By: c.By, TopicsMax: c.TopicsMax,
+		PartitionsMax: c.PartitionsMax}
+}
+
+// checkCreateTopics returns the settings of the first new topic. If there is none, the Result is the answer.
+func (k *checker) checkCreateTopics(c *CreateTopics) (_ *protocol.TopicSpec, result apply.Result) {
 	for i := range c.Names {
-		one.Name = c.Names[i]
-		one.Spec = c.Specs[i]
-		switch r := tm.onCreateTopic(&one, e); {
-		case r.Status != StatusOK:
-			if result.Status == StatusOK {
-				result = r
-			}
-		case r.Created:
+		spec, r := k.checkCreateTopic(c.one(i))
+		if spec != nil {
+			return spec, r
+		}
+		if result.Status == apply.StatusOK && r.Status != apply.StatusOK {
+			result = r
+		}
+	}
+	return nil, result
+}
+
+func (m *Machine) onCreateTopics(c *CreateTopics, e *apply.Effects) (result apply.Result) {
+	created := make([]topic.Offset, 0, len(c.Names))
+	for i := range c.Names {
+		r := m.onCreateTopic(c.one(i), e)
+		if r.Created {
 			created = append(created, topic.Offset(i))
-		case r.Topic == nil: // A dry run would create this topic, so the command is worth proposing.
-			return r
+		}
+		if result.Status == apply.StatusOK && r.Status != apply.StatusOK {
+			result = r
 		}
 	}
 
@@ -75,138 +100,139 @@ func (tm *topicMachine) onCreateTopics(c *CreateTopics, e *Effects) Result {
 }
 
 // resultForExisting answers a command that creates a topic which exists already.
-func resultForExisting(t *Topic, want Spec, ifNotExists bool) Result {
+func resultForExisting(t *topicstate.Topic, want protocol.TopicSpec, ifNotExists bool) apply.Result {
 	// A service that creates its topic at every start must go on working after an operator has protected the topic.
 	want.Protected = want.Protected || t.Spec.Protected
 
-	r := Result{Status: StatusOK, Incarnation: t.Incarnation, Topic: t}
+	r := apply.Result{Status: apply.StatusOK, Incarnation: t.Incarnation, Topic: t}
 	if !ifNotExists && t.Spec != want {
-		r.Status = StatusExists
+		r.Status = apply.StatusExists
 		r.Text = fmt.Sprintf("topic %s exists with other settings; alter it, or create it only if it does not exist",
 			t.Name)
 	}
 	return r
 }
 
-// onAlterTopic changes the settings of a topic, and adds partitions if their number grows. It changes a copy, because
-// views share the old topic.
-func (tm *topicMachine) onAlterTopic(c *AlterTopic, e *Effects) Result {
-	m := tm.m
-	old, r, ok := tm.findTopic(c.Name, c.Incarnation)
+// checkAlterTopic returns a copy of the topic with its new settings. If it returns nil, the Result is the answer.
+func (k *checker) checkAlterTopic(c *AlterTopic) (*topicstate.Topic, apply.Result) {
+	old, r, ok := k.findTopic(c.Name, c.Incarnation)
 	if !ok {
-		return r
+		return nil, r
 	}
 
 	t := *old
-	spec, err := setting.Topic.Alter(&old.Spec, &c.Spec, c.Reset, m.next.clusterVersion)
+	spec, err := setting.Topic.Alter(&old.Spec, &c.Spec, c.Reset, k.ClusterVersion())
 	t.Spec = spec
 	have := uint32(len(old.Partitions))
-	becomesQueue := spec.Queue && !old.Spec.Queue
-	if err == nil && becomesQueue {
-		err = m.queues.checkNewQueue(old)
+	if err == nil && spec.Queue && !old.Spec.Queue {
+		err = k.groups.CheckNewQueue(old)
 	}
 
-	err = cmp.Or(err, m.tier.checkTiered(t.Name, t.Partitions, &t.Spec))
+	err = cmp.Or(err, k.checkTiered(t.Name, t.Partitions, &t.Spec))
 	if err := cmp.Or(err, setting.CheckPartitions(t.Name, have, &t.Spec)); err != nil {
-		r.Status = StatusInvalid
+		r.Status = apply.StatusInvalid
 		r.Text = err.Error()
-		return r
+		return nil, r
 	}
 
-	if err := (protector{m}).checkSettings(old, &t.Spec); err != nil {
-		return protectionRefusal(err)
+	if err := k.groups.CheckSettings(old, &t.Spec); err != nil {
+		return nil, groupstate.ProtectionRefusal(err)
 	}
 
 	// A repeat changes nothing, and wakes no watcher.
 	if t.Spec == old.Spec {
 		r.Topic = old
-		return r
+		return nil, r
 	}
 
 	// New partitions count towards the limits of the topic's creator, not of the caller.
 	if t.Spec.Partitions > have {
 		added := t.Spec.Partitions - have
-		if r, ok := tm.checkTopicLimits(old.CreatedBy, 0, 0, added, c.PartitionsMax, t.Spec.Partitions); !ok || m.dryRun {
-			return r
+		if r, ok := k.checkTopicLimits(old.CreatedBy, 0, 0, added, c.PartitionsMax, t.Spec.Partitions); !ok {
+			return nil, r
 		}
-
-		tm.addPartitions(&t)
-		t.AddedMs = slices.Concat(t.AddedMs, slices.Repeat([]int64{m.next.timeMs}, int(added)))
-		tm.nextGeneration(partitionsAdded(&t, have))
 	}
 
-	if becomesQueue && !m.dryRun {
-		m.queues.keepFormerDeadJobs(old)
+	return &t, r
+}
+
+// onAlterTopic changes the settings of a topic, and adds partitions if their number grows.
+func (m *Machine) onAlterTopic(c *AlterTopic, e *apply.Effects) apply.Result {
+	t, r := m.check.checkAlterTopic(c)
+	if t == nil {
+		return r
 	}
-	if old.Spec.Queue && !spec.Queue && !m.dryRun {
-		m.queues.forgetSettledLetters(old)
+	old := m.next.TopicByIncarnation(t.Incarnation)
+
+	if have := uint32(len(old.Partitions)); t.Spec.Partitions > have {
+		m.addPartitions(t)
+		t.AddedMs = slices.Concat(t.AddedMs, slices.Repeat([]int64{m.next.TimeMs()}, int(t.Spec.Partitions-have)))
+		m.topics.NextGeneration(topicstate.PartitionsAdded(t, have))
 	}
 
-	m.next.kafkaLeaders.noteAlteredTopic(old, &t)
-	tm.setTopic(&t, e)
-	r.Topic = &t
+	m.groups.BeforeAlter(old, &t.Spec)
+	if t.Spec.KafkaConfigs != old.Spec.KafkaConfigs { // They hold the topic's replica assignment.
+		m.members.NoteReassignment()
+	}
+
+	m.setTopic(t, e)
+	r.Topic = t
 	return r
 }
 
-func (tm *topicMachine) onDeleteTopic(c *DeleteTopic, e *Effects) Result {
-	t, r, ok := tm.findTopic(c.Name, c.Incarnation)
+// checkDeleteTopic returns the topic to remove. If it returns nil, the Result is the refusal.
+func (k *checker) checkDeleteTopic(c *DeleteTopic) (*topicstate.Topic, apply.Result) {
+	t, r, ok := k.findTopic(c.Name, c.Incarnation)
 	if !ok {
-		return r
+		return nil, r
 	}
-	if err := (protector{tm.m}).checkRemoval(t); err != nil {
-		return protectionRefusal(err)
+	if err := k.groups.CheckRemoval(t); err != nil {
+		return nil, groupstate.ProtectionRefusal(err)
 	}
-	if tm.m.dryRun {
-		return r
-	}
+	return t, r
+}
 
-	tm.removeTopic(t, e)
+func (m *Machine) onDeleteTopic(c *DeleteTopic, e *apply.Effects) apply.Result {
+	t, r := m.check.checkDeleteTopic(c)
+	if t != nil {
+		m.removeTopic(t, e)
+	}
 	return r
 }
 
 // removeTopic removes a topic with the offsets, attachments, windows, cursors and scheduled records that refer to it.
 // Storage learns from the effects that it may delete the records.
-func (tm *topicMachine) removeTopic(t *Topic, e *Effects) {
-	m := tm.m
+func (m *Machine) removeTopic(t *topicstate.Topic, e *apply.Effects) {
+	m.groups.BeforeRemoval(t)
+	m.imports.ForgetTopic(t)
 	for _, id := range t.Partitions {
-		m.queues.loseDeadJobs(m.parts[id], m.parts[id].next)
+		m.producers.DropWindowsOn(id)
 	}
 
-	m.kafkaGroups.dropCommittedOffsets(t)
-	m.queues.followTopic(t.Name, false)
-	btree.Delete(&tm.topics, t.Name)
-	tm.unindexTopic(t)
-	m.imports.forgetTopic(t)
-	setByID(&tm.incarnations, t.Incarnation, nil)
-	m.usage.topics.add(t.CreatedBy, -1)
-	m.usage.partitions.add(t.CreatedBy, -len(t.Partitions))
+	m.topics.Remove(t)
+	m.topicCounts.Add(t.CreatedBy, -1)
+	m.partitionCounts.Add(t.CreatedBy, -len(t.Partitions))
 
-	m.groups.forgetTopic(t)
-	for _, id := range t.Partitions {
-		m.producers.dropWindowsOn(m.parts[id])
-		delete(m.parts, id)
-		btree.Delete(&tm.partitions, id)
-		setByID(&tm.nextOffsets, id, 0)
+	m.segments.NoteDeletion()
+	if m.schedule.RemoveFor(t.Partitions) {
+		m.trimSchedule(e)
 	}
 
-	tm.nextGeneration(topicRemoved(t))
-	m.segments.noteDeletion()
-	m.schedule.unscheduleOrphans(t, e)
 	e.Dropped = append(e.Dropped, t.Partitions...)
-	e.Change |= ChangedTopics
+	e.Change |= apply.ChangedTopics
 }
 
 // findTopic finds the topic that a command names. If ok is false, r is the answer; otherwise r is an OK that the caller
 // completes.
-func (tm *topicMachine) findTopic(name topic.Name, want topic.Incarnation) (t *Topic, r Result, ok bool) {
-	t, ok = tm.Topic(name)
+func (k *checker) findTopic(name topic.Name, want topic.Incarnation) (t *topicstate.Topic, r apply.Result, ok bool) {
+	t, ok = k.Topic(name)
 	if !ok {
-		return nil, Result{Status: StatusNotFound, Text: fmt.Sprintf("no topic %q", name)}, false
+		return nil, apply.Result{Status: apply.StatusNotFound, Text: fmt.Sprintf("no topic %q", name)}, false
 	}
 
 	r.Incarnation = t.Incarnation
 	if want != 0 && want != t.Incarnation {
-		r.Status = StatusRecreated
+		r.Status = apply.StatusRecreated
 		r.Text = fmt.Sprintf("topic %s was deleted and recreated", name)
 		return nil, r, false
 	}
@@ -216,81 +242,54 @@ func (tm *topicMachine) findTopic(name topic.Name, want topic.Incarnation) (t *T
 // checkTopicLimits checks whether an identity may create more topics and partitions. perTopic is the number of
 // partitions that the topic would have. topicsMax and partitionsMax are the proposer's limits, which apply if they are
 // below the machine's.
-func (tm *topicMachine) checkTopicLimits(by string, topics int, topicsMax uint64, partitions uint32,
-	partitionsMax uint64, perTopic uint32) (Result, bool) {
-	m := tm.m
-	all := tighter(m.limits.Topics, topicsMax)
-	if r, ok := m.usage.topics.check(by, topics, all, identityLimit(all), LimitTopics, "topics"); !ok {
+func (k *checker) checkTopicLimits(by string, topics int, topicsMax uint64, partitions uint32,
+	partitionsMax uint64, perTopic uint32) (apply.Result, bool) {
+	all := apply.Tighter(k.limits.Topics, topicsMax)
+	if r, ok := k.topicCounts.Check(by, topics, all, apply.IdentityLimit(all), apply.LimitTopics, "topics"); !ok {
 		return r, false
 	}
 
-	if int64(perTopic) > int64(m.limits.TopicPartitions) {
-		return limitReached(LimitPartitions, "at most %d partitions in a topic", m.limits.TopicPartitions), false
+	if int64(perTopic) > int64(k.limits.TopicPartitions) {
+		return apply.LimitReached(apply.LimitPartitions, "at most %d partitions in a topic", k.limits.TopicPartitions), false
 	}
 
-	all = tighter(m.limits.Partitions, partitionsMax)
-	return m.usage.partitions.check(by, int(partitions), all, identityLimit(all), LimitPartitions,
+	all = apply.Tighter(k.limits.Partitions, partitionsMax)
+	return k.partitionCounts.Check(by, int(partitions), all, apply.IdentityLimit(all), apply.LimitPartitions,
 		"partitions in all topics")
 }
 
-// tighter returns the smaller limit; 0 means no limit.
-func tighter(ours int, theirs uint64) int {
-	if theirs == 0 || theirs > uint64(ours) {
-		return ours
-	}
-	return int(theirs)
-}
-
-// addPartitions creates the partitions that t lacks. They count towards the limits of the topic's creator.
-func (tm *topicMachine) addPartitions(t *Topic) {
+// AddPartitions creates the partitions that t lacks. They count towards the limits of the topic's creator.
+func (m *Machine) addPartitions(t *topicstate.Topic) {
 	if len(t.Partitions) == 0 {
-		tm.m.usage.topics.add(t.CreatedBy, 1)
+		m.topicCounts.Add(t.CreatedBy, 1)
 	}
-
-	tm.m.usage.partitions.add(t.CreatedBy, int(t.Spec.Partitions)-len(t.Partitions))
-	ids := make([]topic.PartitionID, len(t.Partitions), t.Spec.Partitions)
-	copy(ids, t.Partitions)
-	for uint32(len(ids)) < t.Spec.Partitions {
-		part := &partition{
-			id:          tm.nextPartition,
-			incarnation: t.Incarnation,
-			name:        t.Name,
-			index:       uint32(len(ids)),
-		}
-
-		tm.nextPartition++
-		tm.m.parts[part.id] = part
-		btree.Set(&tm.partitions, part.id, part.snapshot())
-		ids = append(ids, part.id)
-	}
-
-	t.Partitions = ids
+	m.partitionCounts.Add(t.CreatedBy, int(t.Spec.Partitions)-len(t.Partitions))
+	m.topics.AddPartitions(t)
 }
 
 // setTopic stores t in the catalog.
-func (tm *topicMachine) setTopic(t *Topic, e *Effects) {
-	tm.putTopic(t)
-	tm.m.queues.followTopic(t.Name, t.Spec.Queue)
-	e.Change |= ChangedTopics
+func (m *Machine) setTopic(t *topicstate.Topic, e *apply.Effects) {
+	m.topics.PutTopic(t)
+	m.groups.FollowTopic(t.Name, t.Spec.Queue)
+	e.Change |= apply.ChangedTopics
 }
 
-// reveal replaces a hidden topic with t, which has the same partitions and a name that clients can see.
-func (tm *topicMachine) reveal(hidden topic.Name, t *Topic, e *Effects) {
-	// The view gets the partitions at once, because later commands of this entry look up their topic by its name.
-	for _, id := range t.Partitions {
-		part := tm.m.parts[id]
-		part.name = t.Name
-		btree.Set(&tm.partitions, id, part.snapshot())
+// checkUnprotectTopic finds the topic of the command. If it returns nil, the Result is the refusal.
+func (k *checker) checkUnprotectTopic(c *UnprotectTopic) (*topicstate.Topic, apply.Result) {
+	t, r, _ := k.findTopic(c.Name, 0)
+	return t, r
+}
+
+func (m *Machine) onUnprotectTopic(c *UnprotectTopic, e *apply.Effects) apply.Result {
+	old, r := m.check.checkUnprotectTopic(c)
+	if old == nil {
+		return r
 	}
 
-	btree.Delete(&tm.topics, hidden)
-	tm.setTopic(t, e)
-	tm.nextGeneration(partitionsAdded(t, 0))
-}
+	t := *old
+	t.Spec.Protected = false
+	m.setTopic(&t, e)
 
-// newIncarnation hands out an incarnation that no topic has had.
-func (tm *topicMachine) newIncarnation() topic.Incarnation {
-	id := tm.nextIncarnation
-	tm.nextIncarnation++
-	return id
+	r.Topic = &t
+	return r
 }

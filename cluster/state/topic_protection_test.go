@@ -5,11 +5,15 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 func TestProtectionRefusesWhatDeletesRecords(t *testing.T) {
-	type spec = state.Spec
+	type spec = protocol.TopicSpec
 	const day = 24 * time.Hour
 
 	var (
@@ -18,22 +22,24 @@ func TestProtectionRefusesWhatDeletesRecords(t *testing.T) {
 		compacted = spec{Compact: true, MinAge: day, TombstoneAge: 2 * day}
 		queue     = spec{Queue: true}
 
-		trim = state.Trim{Offsets: []state.LowOffset{{Partition: 1, Low: 1}}}
-		dead = []state.Span{{Position: state.Position{Partition: 1}, Count: 1}}
+		trim = state.Trim{Offsets: []topicstate.LowOffset{{Partition: 1, Low: 1}}}
+		dead = []groupstate.Span{{Position: topic.Position{Partition: 1}, Count: 1}}
 	)
 
 	alter := func(change spec, reset ...string) []byte {
 		return state.Encode(&state.AlterTopic{Name: "t", Spec: change, Reset: reset})
 	}
 	reset := func(to topic.Offset) []byte {
-		return state.Encode(&state.ResetGroup{Name: "reads", ID: 1, Starts: []state.Position{{Partition: 1, Offset: to}}})
+		return state.Encode(&groupstate.ResetGroup{Name: "reads", ID: 1,
+			Starts: []topic.Position{{Partition: 1, Offset: to}}})
 	}
 	resetKafka := func(to topic.Offset) []byte {
-		offsets := []state.CommittedOffset{{Partition: 1, Offset: to}}
-		return state.Encode(&state.ResetOffsets{CommitOffsets: state.CommitOffsets{Group: "g", Offsets: offsets, By: "p"}})
+		offsets := []groupstate.CommittedOffset{{Partition: 1, Offset: to}}
+		return state.Encode(&groupstate.ResetOffsets{CommitOffsets: groupstate.CommitOffsets{Group: "g", Offsets: offsets,
+			By: "p"}})
 	}
-	purgeParked := state.Encode(&state.PurgeDead{Group: "reads", ID: 1, Items: dead})
-	purgeDeadLetters := state.Encode(&state.PurgeDead{Group: "fails", ID: 2, Items: dead, DeadLetter: "t"})
+	purgeParked := state.Encode(&groupstate.PurgeDead{Group: "reads", ID: 1, Items: dead})
+	purgeDeadLetters := state.Encode(&groupstate.PurgeDead{Group: "fails", ID: 2, Items: dead, DeadLetter: "t"})
 
 	for _, c := range []struct {
 		name    string
@@ -70,9 +76,9 @@ func TestProtectionRefusesWhatDeletesRecords(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			l := newProtectedLog(t, c.spec)
 
-			want := state.StatusOK
+			want := apply.StatusOK
 			if c.refused {
-				want = state.StatusConflict
+				want = apply.StatusConflict
 			}
 			l.want(want, c.cmd)
 
@@ -82,8 +88,8 @@ func TestProtectionRefusesWhatDeletesRecords(t *testing.T) {
 			}
 
 			if c.refused {
-				l.want(state.StatusOK, state.Encode(&state.UnprotectTopic{Name: "t"}))
-				l.want(state.StatusOK, c.cmd)
+				l.want(apply.StatusOK, state.Encode(&state.UnprotectTopic{Name: "t"}))
+				l.want(apply.StatusOK, c.cmd)
 			}
 		})
 	}
@@ -91,34 +97,34 @@ func TestProtectionRefusesWhatDeletesRecords(t *testing.T) {
 
 func TestALimitedQueueStaysAQueueFromVersion3(t *testing.T) {
 	endQueue := state.Encode(&state.AlterTopic{Name: "t", Reset: []string{"queue"}})
-	limited := state.Spec{Queue: true, MaxRecords: 100}
+	limited := protocol.TopicSpec{Queue: true, MaxRecords: 100}
 
 	// Replicas of 0.2.0 accept the command, so the result in their version must stay.
-	newProtectedLog(t, limited).want(state.StatusOK, endQueue)
+	newProtectedLog(t, limited).want(apply.StatusOK, endQueue)
 
 	l := newProtectedLog(t, limited)
-	l.want(state.StatusOK, state.Encode(&state.FinalizeUpgrade{Version: 3}))
-	l.want(state.StatusConflict, endQueue)
-	l.want(state.StatusOK, state.Encode(&state.UnprotectTopic{Name: "t"}))
-	l.want(state.StatusOK, endQueue)
+	l.want(apply.StatusOK, state.Encode(&state.FinalizeUpgrade{Version: 3}))
+	l.want(apply.StatusConflict, endQueue)
+	l.want(apply.StatusOK, state.Encode(&state.UnprotectTopic{Name: "t"}))
+	l.want(apply.StatusOK, endQueue)
 }
 
 // newProtectedLog returns a log with the protected topic t, which has three records. The group "reads" is at offset 0,
 // the Kafka group g is at 1, and the group "fails" has t as its dead-letter topic.
-func newProtectedLog(t *testing.T, spec state.Spec) *log {
-	l := newLog(t, state.Limits{})
-	l.want(state.StatusOK, finalize)
+func newProtectedLog(t *testing.T, spec protocol.TopicSpec) *log {
+	l := newLog(t, apply.Limits{})
+	l.want(apply.StatusOK, finalize)
 	id := l.create("t", 1)[0]
-	l.want(state.StatusOK, publish(id, "p", 1, 0, 0, 3))
+	l.want(apply.StatusOK, publish(id, "p", 1, 0, 0, 3))
 
-	failing := state.GroupSpec{Topics: []string{"other"}, DeadLetter: "t"}
-	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "reads", Spec: groupSpec("t")}))
-	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "fails", Spec: failing}))
-	l.want(state.StatusOK, commitOffsets("p", "", 0, state.CommittedOffset{Partition: id, Offset: 1}))
+	failing := protocol.GroupSpec{Topics: []string{"other"}, DeadLetter: "t"}
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateGroup{Name: "reads", Spec: groupSpec("t")}))
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateGroup{Name: "fails", Spec: failing}))
+	l.want(apply.StatusOK, commitOffsets("p", "", 0, groupstate.CommittedOffset{Partition: id, Offset: 1}))
 
 	spec.Protected = true
-	l.want(state.StatusOK, state.Encode(&state.AlterTopic{Name: "t", Spec: spec}))
-	l.restart(state.Limits{})
+	l.want(apply.StatusOK, state.Encode(&state.AlterTopic{Name: "t", Spec: spec}))
+	l.restart(apply.Limits{})
 
 	return l
 }

@@ -8,6 +8,9 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -18,7 +21,7 @@ func (l *log) applyAll(cmds ...[]byte) {
 	l.t.Helper()
 	for entry := range slices.Chunk(cmds, 500) {
 		for _, r := range l.apply(entry...) {
-			if r.Status != state.StatusOK {
+			if r.Status != apply.StatusOK {
 				l.t.Fatalf("got %+v", r)
 			}
 		}
@@ -28,7 +31,7 @@ func (l *log) applyAll(cmds ...[]byte) {
 // logWithDelayedRecords returns a log with count delayed records of three publishers. Every nth record is for the topic
 // "doomed", and the others are for "kept".
 func logWithDelayedRecords(t testing.TB, count, nth int) *log {
-	l := newLog(t, state.Limits{})
+	l := newLog(t, apply.Limits{})
 	l.applyAll(finalize)
 	doomed := l.create("doomed", 4)
 	kept := l.create("kept", 4)
@@ -49,29 +52,29 @@ func logWithDelayedRecords(t testing.TB, count, nth int) *log {
 
 // logWithCursors returns a log with groups that have a cursor in each of the 1,000 partitions of the topic "doomed".
 func logWithCursors(t testing.TB, groups int) *log {
-	l := newLog(t, state.Limits{PrincipalGroupBytes: 512 << 20})
+	l := newLog(t, apply.Limits{PrincipalGroupBytes: 512 << 20})
 	for _, id := range l.create("doomed", 1000) {
 		l.applyAll(publish(id, "p", 1, 0, 0, 1))
 	}
 
 	for i := range groups {
 		name := topic.Name(fmt.Sprint("g", i))
-		l.applyAll(state.Encode(&state.CreateGroup{Name: name, Spec: groupSpec("doomed"), Start: state.StartAtEnd}))
+		l.applyAll(state.Encode(&groupstate.CreateGroup{Name: name, Spec: groupSpec("doomed"), Start: groupstate.StartAtEnd}))
 	}
 	return l
 }
 
 // logWithOffsets is like logWithCursors, but with the offsets of Kafka groups.
 func logWithOffsets(t testing.TB, groups int) *log {
-	l := newLog(t, state.Limits{PrincipalGroupBytes: 512 << 20})
-	var offsets []state.CommittedOffset
+	l := newLog(t, apply.Limits{PrincipalGroupBytes: 512 << 20})
+	var offsets []groupstate.CommittedOffset
 	for _, id := range l.create("doomed", 1000) {
-		offsets = append(offsets, state.CommittedOffset{Partition: id})
+		offsets = append(offsets, groupstate.CommittedOffset{Partition: id})
 	}
 
 	for i := range groups {
 		name := topic.Name(fmt.Sprint("g", i))
-		l.applyAll(state.Encode(&state.CommitOffsets{Group: name, Offsets: offsets, By: "p"}))
+		l.applyAll(state.Encode(&groupstate.CommitOffsets{Group: name, Offsets: offsets, By: "p"}))
 	}
 	return l
 }
@@ -83,7 +86,7 @@ func TestRemovingATopicCancelsItsDelayedRecords(t *testing.T) {
 		t.Run(fmt.Sprint("one in ", nth), func(t *testing.T) {
 			var cancels [][]byte
 			for id := 0; id < count; id += nth {
-				cancels = append(cancels, state.Encode(&state.CancelScheduled{ID: topic.Offset(id)}))
+				cancels = append(cancels, state.Encode(&schedulestate.CancelScheduled{ID: topic.Offset(id)}))
 			}
 			want := logWithDelayedRecords(t, count, nth)
 			want.apply(append(cancels, removeDoomed)...)

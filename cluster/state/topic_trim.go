@@ -1,22 +1,13 @@
 package state
 
 import (
-	"math"
-
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
-
-// LowOffset is a new low offset of a partition.
-type LowOffset struct {
-	Partition topic.PartitionID
-	Low       topic.Offset
-}
-
-func (l *LowOffset) fields(f *codec.Fields) {
-	codec.Uint(f, &l.Partition)
-	codec.UintMax(f, &l.Low, math.MaxInt64)
-}
 
 // TrimOffsetsMax is the most offsets of one command: about 256 KiB.
 const TrimOffsetsMax = 10_000
@@ -24,11 +15,11 @@ const TrimOffsetsMax = 10_000
 // Trim raises the low offset of partitions; records below it are deleted. A low offset never falls and never passes the
 // end. Partitions that do not exist are skipped.
 type Trim struct {
-	Offsets []LowOffset
+	Offsets []topicstate.LowOffset
 }
 
-func (c *Trim) fields(f *codec.Fields) {
-	codec.Packed(f, &c.Offsets, TrimOffsetsMax, (*LowOffset).fields)
+func (c *Trim) Fields(f *codec.Fields) {
+	codec.Packed(f, &c.Offsets, TrimOffsetsMax, (*topicstate.LowOffset).Fields)
 }
 
 // PurgeTopic is a Trim of one topic that a user has requested. Unlike Trim, it is listed as an administrative change.
@@ -38,46 +29,48 @@ type PurgeTopic struct {
 	By string
 }
 
-func (c *PurgeTopic) fields(f *codec.Fields) {
+func (c *PurgeTopic) Fields(f *codec.Fields) {
 	codec.Str(f, &c.Name, topic.MaxBytes)
-	c.Trim.fields(f)
-	codec.Str(f, &c.By, principalBytesMax)
+	c.Trim.Fields(f)
+	codec.Str(f, &c.By, field.PrincipalBytesMax)
 }
 
-func (tm *topicMachine) onTrim(c *Trim, e *Effects) Result {
+func (m *Machine) onTrim(c *Trim, e *apply.Effects) apply.Result {
 	for _, low := range c.Offsets {
-		if part := tm.m.parts[low.Partition]; part != nil {
-			tm.trim(part, low.Low, e)
+		if part := m.topics.Find(low.Partition); part != nil {
+			m.trim(part, low.Low, e)
 		}
 	}
-	return Result{}
+	return apply.Result{}
 }
 
-func (tm *topicMachine) onPurgeTopic(c *PurgeTopic, e *Effects) Result {
-	if err := (protector{tm.m}).checkPurge(c); err != nil {
-		return protectionRefusal(err)
+// checkPurgeTopic returns the trim of the command. If it returns nil, the Result is the refusal.
+func (k *checker) checkPurgeTopic(c *PurgeTopic) (*Trim, apply.Result) {
+	if err := k.groups.CheckPurge(c.Name, c.Offsets); err != nil {
+		return nil, groupstate.ProtectionRefusal(err)
 	}
-	if tm.m.dryRun {
-		return Result{}
-	}
+	return &c.Trim, apply.Result{}
+}
 
-	return tm.onTrim(&c.Trim, e)
+func (m *Machine) onPurgeTopic(c *PurgeTopic, e *apply.Effects) apply.Result {
+	trim, r := m.check.checkPurgeTopic(c)
+	if trim == nil {
+		return r
+	}
+	return m.onTrim(trim, e)
 }
 
 // trim raises the low offset of a partition. It keeps the records that are still scheduled.
-func (tm *topicMachine) trim(part *partition, low topic.Offset, e *Effects) {
-	if part.name == scheduleTopic {
-		low = min(low, tm.m.next.oldestScheduled())
+func (m *Machine) trim(part *topicstate.LivePartition, low topic.Offset, e *apply.Effects) {
+	if part.Topic() == topicstate.ScheduleTopic {
+		low = min(low, m.next.OldestScheduled())
 	}
 
-	low = min(low, part.next)
-	if low > part.low {
-		tm.m.queues.loseDeadJobs(part, low)
-		tm.m.queues.forgetFinished(part, low)
-		part.low = low
-		part.tier = part.tier.Trimmed(low)
-		tm.m.segments.noteDeletion()
-		tm.m.markDirty(part)
-		e.Trimmed = append(e.Trimmed, LowOffset{part.id, low})
+	low = min(low, part.Next())
+	if low > part.Low() {
+		m.groups.BeforeTrim(part, low)
+		m.topics.RaiseLow(part, low)
+		m.segments.NoteDeletion()
+		e.Trimmed = append(e.Trimmed, topicstate.LowOffset{Partition: part.ID(), Low: low})
 	}
 }

@@ -9,6 +9,11 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -25,20 +30,20 @@ func allocations(do func()) uint64 {
 // Groups without cursors cost their creator almost nothing, so no command may visit them in each partition.
 func TestWorkIsNotGroupsTimesPartitions(t *testing.T) {
 	const groups, partitions = 200, 500
-	l := newLog(t, state.Limits{})
-	l.want(state.StatusOK, finalize)
+	l := newLog(t, apply.Limits{})
+	l.want(apply.StatusOK, finalize)
 	l.create("letters", partitions)
 	l.create("plain", partitions)
-	l.want(state.StatusOK, state.Encode(
-		&state.CreateTopic{Name: "q", Spec: state.Spec{Queue: true, Protected: true, Partitions: partitions}}))
+	l.want(apply.StatusOK, state.Encode(
+		&state.CreateTopic{Name: "q", Spec: protocol.TopicSpec{Queue: true, Protected: true, Partitions: partitions}}))
 
 	q, _ := l.m.View().Topic("q")
-	spec := state.GroupSpec{Topics: []string{"q", "plain"}, DeadLetter: "letters"}
-	rights := state.QueueRights{Seen: l.m.View().Applied(),
-		Queues: []state.QueueRight{{Queue: q.Incarnation, Consumes: true}}}
+	spec := protocol.GroupSpec{Topics: []string{"q", "plain"}, DeadLetter: "letters"}
+	rights := groupstate.QueueRights{Seen: l.m.View().Applied(),
+		Queues: []groupstate.QueueRight{{Queue: q.Incarnation, Consumes: true}}}
 	for i := range groups {
-		l.apply(state.Encode(&state.CreateAttachedGroup{Rights: rights,
-			CreateGroup: state.CreateGroup{Name: topic.Name(fmt.Sprint("g", i)), Spec: spec, By: "p"}}))
+		l.apply(state.Encode(&groupstate.CreateAttachedGroup{Rights: rights,
+			CreateGroup: groupstate.CreateGroup{Name: topic.Name(fmt.Sprint("g", i)), Spec: spec, By: "p"}}))
 	}
 	if got := len(l.m.View().Queue(q).Groups()); got != groups {
 		t.Fatalf("%d groups are attached, want %d", got, groups)
@@ -46,7 +51,7 @@ func TestWorkIsNotGroupsTimesPartitions(t *testing.T) {
 
 	command := func(cmd []byte) func() {
 		return func() {
-			if r := l.apply(cmd)[0]; r.Status != state.StatusOK {
+			if r := l.apply(cmd)[0]; r.Status != apply.StatusOK {
 				t.Fatalf("got %+v", r)
 			}
 		}
@@ -56,7 +61,7 @@ func TestWorkIsNotGroupsTimesPartitions(t *testing.T) {
 		name string
 		do   func()
 	}{
-		{"making a queue", command(state.Encode(&state.AlterTopic{Name: "plain", Spec: state.Spec{Queue: true}}))},
+		{"making a queue", command(state.Encode(&state.AlterTopic{Name: "plain", Spec: protocol.TopicSpec{Queue: true}}))},
 		{"purging the dead-letter topic", command(state.Encode(&state.PurgeTopic{Name: "letters"}))},
 		{"removing the dead-letter topic", command(state.Encode(&state.DeleteTopic{Name: "letters"}))},
 		{"a round of retention", func() {
@@ -73,13 +78,13 @@ func TestWorkIsNotGroupsTimesPartitions(t *testing.T) {
 }
 
 func TestReadingATrimmedCursorIsCheap(t *testing.T) {
-	l := newLog(t, state.Limits{})
+	l := newLog(t, apply.Limits{})
 	id := l.create("t", 1)[0]
-	l.want(state.StatusOK, publish(id, "p", 1, 0, 0, 3))
-	l.want(state.StatusOK, state.Encode(&state.CreateGroup{Name: "g", Spec: groupSpec("t")}))
-	l.want(state.StatusOK, state.Encode(&state.Settle{Group: "g", ID: 1,
-		Items: []state.Settlement{{Op: state.SettleAck, Partition: id, Offset: 2, Count: 1}}}))
-	l.want(state.StatusOK, state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: id, Low: 1}}}))
+	l.want(apply.StatusOK, publish(id, "p", 1, 0, 0, 3))
+	l.want(apply.StatusOK, state.Encode(&groupstate.CreateGroup{Name: "g", Spec: groupSpec("t")}))
+	l.want(apply.StatusOK, state.Encode(&groupstate.Settle{Group: "g", ID: 1,
+		Items: []groupstate.Settlement{{Op: groupstate.SettleAck, Partition: id, Offset: 2, Count: 1}}}))
+	l.want(apply.StatusOK, state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: id, Low: 1}}}))
 
 	if got := testing.AllocsPerRun(3, func() { l.m.View().Cursor(1, id) }); got > 50 {
 		t.Errorf("reading the cursor takes %v allocations", got)
@@ -87,35 +92,39 @@ func TestReadingATrimmedCursorIsCheap(t *testing.T) {
 }
 
 // subscriptionOf returns a classic member of a Kafka group that names some topics.
-func subscriptionOf(names []string) state.KafkaMember {
+func subscriptionOf(names []string) groupstate.KafkaMember {
 	metadata := binary.BigEndian.AppendUint32([]byte{0, 0}, uint32(len(names)))
 	for _, name := range names {
 		metadata = binary.BigEndian.AppendUint16(metadata, uint16(len(name)))
 		metadata = append(metadata, name...)
 	}
 
-	return state.KafkaMember{ID: "m", Principal: "p",
-		Protocols: []state.KafkaProtocol{{Name: "range", Metadata: metadata}}}
+	return groupstate.KafkaMember{ID: "m", Principal: "p",
+		Protocols: []groupstate.KafkaProtocol{{Name: "range", Metadata: metadata}}}
 }
 
 func TestInvalidNamesOfAKafkaMemberAreCheap(t *testing.T) {
 	member := subscriptionOf(slices.Repeat([]string{"#"}, 1000))
-	if got := testing.AllocsPerRun(3, func() { _ = slices.Collect(member.Topics(state.ConsumerProtocol)) }); got > 50 {
+	if got := testing.AllocsPerRun(3, func() {
+		_ = slices.Collect(
+			member.Topics(groupstate.ConsumerProtocol))
+	}); got > 50 {
 		t.Errorf("reading the subscription takes %v allocations", got)
 	}
 }
 
 func TestAnEmptyKafkaGroupRemembersItsFirstTopics(t *testing.T) {
 	var names []string
-	for i := range 3 * state.PositionsMax {
-		names = append(names, fmt.Sprintf("t%05d", i*7%(3*state.PositionsMax)))
+	for i := range 3 * field.PositionsMax {
+		names = append(names, fmt.Sprintf("t%05d", i*7%(3*field.PositionsMax)))
 	}
 
-	l := newLog(t, state.Limits{})
-	l.want(state.StatusOK, finalize)
-	for _, members := range [][]state.KafkaMember{{subscriptionOf(slices.Concat(names, names))}, nil} {
-		l.want(state.StatusOK, state.Encode(&state.SetGeneration{Group: "g", By: "p",
-			KafkaGeneration: state.KafkaGeneration{Generation: 1, ProtocolType: state.ConsumerProtocol, Members: members}}))
+	l := newLog(t, apply.Limits{})
+	l.want(apply.StatusOK, finalize)
+	for _, members := range [][]groupstate.KafkaMember{{subscriptionOf(slices.Concat(names, names))}, nil} {
+		l.want(apply.StatusOK, state.Encode(&groupstate.SetGeneration{Group: "g", By: "p",
+			KafkaGeneration: groupstate.KafkaGeneration{Generation: 1, ProtocolType: groupstate.ConsumerProtocol,
+				Members: members}}))
 	}
 
 	for name, want := range map[topic.Name]int{"t00000": 1, "t05001": 1, "t09999": 1, "t10000": 0, "t29999": 0} {
@@ -136,21 +145,21 @@ func BenchmarkCostlyGroups(b *testing.B) {
 		{"long-names", "a.." + dots + "t%d", "a.*." + dots + "x%d"},
 		{"most-wildcards", "a" + strings.Repeat(".s", topic.SetDepth-1) + dots[30:] + "t%d", "a" + stars + dots[30:] + "x%d"},
 	} {
-		l := newLog(b, state.Limits{})
-		l.want(state.StatusOK, finalize)
-		l.want(state.StatusOK, createQueue)
+		l := newLog(b, apply.Limits{})
+		l.want(apply.StatusOK, finalize)
+		l.want(apply.StatusOK, createQueue)
 		for i := range topics {
 			l.create(fmt.Sprintf(c.topics, i), 1)
 		}
 
-		spec := state.GroupSpec{}
+		spec := protocol.GroupSpec{}
 		for i := range 64 {
 			spec.Topics = append(spec.Topics, fmt.Sprintf(c.patterns, i))
 		}
 
 		// An entry with two commands is not tried first, so only Apply is measured.
-		create := state.Encode(&state.CreateGroup{Name: "g", Spec: spec, Start: state.StartAtEnd})
-		remove := state.Encode(&state.DeleteGroup{Name: "g"})
+		create := state.Encode(&groupstate.CreateGroup{Name: "g", Spec: spec, Start: groupstate.StartAtEnd})
+		remove := state.Encode(&groupstate.DeleteGroup{Name: "g"})
 		b.Run(c.name, func(b *testing.B) {
 			for b.Loop() {
 				if r := l.apply(create, remove); !r[0].Created {
@@ -170,16 +179,17 @@ func BenchmarkLeavingKafkaGroup(b *testing.B) {
 		names[i] = fmt.Sprintf("%02d.%04d", (count-i-1)/block, i*7919%block)
 	}
 
-	generation := func(members ...state.KafkaMember) []byte {
-		return state.Encode(&state.SetGeneration{Group: "g", By: "p",
-			KafkaGeneration: state.KafkaGeneration{Generation: 1, ProtocolType: state.ConsumerProtocol, Members: members}})
+	generation := func(members ...groupstate.KafkaMember) []byte {
+		return state.Encode(&groupstate.SetGeneration{Group: "g", By: "p",
+			KafkaGeneration: groupstate.KafkaGeneration{Generation: 1, ProtocolType: groupstate.ConsumerProtocol,
+				Members: members}})
 	}
 	join, leave := generation(subscriptionOf(names)), generation()
 
-	l := newLog(b, state.Limits{})
-	l.want(state.StatusOK, finalize)
+	l := newLog(b, apply.Limits{})
+	l.want(apply.StatusOK, finalize)
 	for b.Loop() {
-		if r := l.apply(join, leave); r[1].Status != state.StatusOK {
+		if r := l.apply(join, leave); r[1].Status != apply.StatusOK {
 			b.Fatalf("got %+v", r)
 		}
 	}
@@ -187,12 +197,13 @@ func BenchmarkLeavingKafkaGroup(b *testing.B) {
 
 // The end of an import looks for its topic in the members of all groups.
 func TestFindingATopicInKafkaMembersIsCheap(t *testing.T) {
-	l := newLog(t, state.Limits{})
-	l.want(state.StatusOK, finalize)
+	l := newLog(t, apply.Limits{})
+	l.want(apply.StatusOK, finalize)
 
-	members := []state.KafkaMember{subscriptionOf(append(slices.Repeat([]string{"other"}, 1000), "wanted"))}
-	l.want(state.StatusOK, state.Encode(&state.SetGeneration{Group: "g", By: "p",
-		KafkaGeneration: state.KafkaGeneration{Generation: 1, ProtocolType: state.ConsumerProtocol, Members: members}}))
+	members := []groupstate.KafkaMember{subscriptionOf(append(slices.Repeat([]string{"other"}, 1000), "wanted"))}
+	l.want(apply.StatusOK, state.Encode(&groupstate.SetGeneration{Group: "g", By: "p",
+		KafkaGeneration: groupstate.KafkaGeneration{Generation: 1, ProtocolType: groupstate.ConsumerProtocol,
+			Members: members}}))
 
 	var groups []topic.Name
 	got := testing.AllocsPerRun(3, func() { groups = l.m.View().MatchingGroups("wanted") })

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/progress"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -123,7 +123,7 @@ func (c *cache) close() {
 // stops before the next range that an operator has given up as lost, even if the cache still has these records. It
 // never waits for the bucket: if the records are not cached, it starts a download if it can, and the error is a
 // *Pending.
-func (c *cache) read(identity string, p *state.Partition, from topic.Offset, maxBytes int,
+func (c *cache) read(identity string, p *topicstate.Partition, from topic.Offset, maxBytes int,
 	dst []byte) ([]byte, topic.Offset, error) {
 	blocks, ch, err := c.take(identity, p, from)
 	if err != nil {
@@ -165,7 +165,7 @@ func (c *cache) read(identity string, p *state.Partition, from topic.Offset, max
 
 // take returns the chunk that has an offset, and its blocks. If the chunk is not downloaded yet, take starts the
 // download if it can, and returns a *Pending.
-func (c *cache) take(identity string, p *state.Partition, from topic.Offset) ([]block, *chunk, error) {
+func (c *cache) take(identity string, p *topicstate.Partition, from topic.Offset) ([]block, *chunk, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -196,7 +196,7 @@ func (c *cache) take(identity string, p *state.Partition, from topic.Offset) ([]
 }
 
 // prefetch starts the download of an offset, unless it is cached or downloading. It reports whether there was room.
-func (c *cache) prefetch(identity string, p *state.Partition, at topic.Offset) bool {
+func (c *cache) prefetch(identity string, p *topicstate.Partition, at topic.Offset) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -222,7 +222,7 @@ func (c *cache) findLocked(id topic.PartitionID, at topic.Offset) (found *chunk)
 
 // readAheadLocked makes sure that n chunks follow ch, as far as there is room. It starts at most one download, because
 // a chunk can begin only when the end of the previous one is known. cache.plan then continues the chain.
-func (c *cache) readAheadLocked(identity string, p *state.Partition, ch *chunk, n int) {
+func (c *cache) readAheadLocked(identity string, p *topicstate.Partition, ch *chunk, n int) {
 	for ; n > 0 && ch.next < p.Tier.End && !p.Tier.IsLost(ch.next); n-- {
 		next := c.findLocked(p.ID, ch.next)
 		if next == nil {
@@ -251,7 +251,7 @@ func (c *cache) readAheadLocked(identity string, p *state.Partition, ch *chunk, 
 // startLocked starts the download of about want bytes, and returns nil if there is no memory or download slot for it,
 // or the cache is closed. It may evict other chunks. ahead is 0 if a reader waits for this chunk. Otherwise it is the
 // number of chunks to read ahead, including this one.
-func (c *cache) startLocked(acct *account, p *state.Partition, from topic.Offset, want, ahead int) *chunk {
+func (c *cache) startLocked(acct *account, p *topicstate.Partition, from topic.Offset, want, ahead int) *chunk {
 	slots := downloadsMax
 	share := c.shareLocked(c.limit)
 
@@ -408,7 +408,7 @@ func (c *cache) throttleLocked(acct *account) *Pending {
 
 // download finds the blocks of a chunk, and downloads them with one request. If it fails midway, it returns the intact
 // blocks before the failure together with the error.
-func (c *cache) download(acct *account, p *state.Partition, ch *chunk) (blocks []block, _ error) {
+func (c *cache) download(acct *account, p *topicstate.Partition, ch *chunk) (blocks []block, _ error) {
 	ctx, cancel := progress.WithTimeout(c.ctx, downloadTimeout, fmt.Errorf("no answer in %v", downloadTimeout))
 	defer cancel()
 
@@ -458,7 +458,7 @@ func (c *cache) download(acct *account, p *state.Partition, ch *chunk) (blocks [
 }
 
 // plan records where a chunk ends, and starts the read-ahead that was waiting for that.
-func (c *cache) plan(acct *account, p *state.Partition, ch *chunk, next topic.Offset) {
+func (c *cache) plan(acct *account, p *topicstate.Partition, ch *chunk, next topic.Offset) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	ch.next, ch.planned = next, true

@@ -9,7 +9,9 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
@@ -20,20 +22,20 @@ const checksMax = 16 // goroutines of Check
 // all objects.
 type CheckOptions struct {
 	// Reads gets the offsets of each object, and returns those whose blocks are also downloaded and verified.
-	Reads func(object state.OffsetRange) state.OffsetRange
+	Reads func(object topic.OffsetRange) topic.OffsetRange
 
 	// Done is called for each block that was read, and once for each object that was not. Calls are never concurrent.
-	Done func(offsets state.OffsetRange, bytes uint64, intact bool)
+	Done func(offsets topic.OffsetRange, bytes uint64, intact bool)
 
-	Sizes  map[state.TierObject]int64 // known sizes of objects, from a listing that is newer than the partition's state
-	Listed []string                   // the clusters whose folders Sizes covers; the check lists the others
-	Needed map[state.TierObject]bool  // if not nil, the check adds the objects that it finds, as Store.Objects does
+	Sizes  map[tierstate.TierObject]int64 // known sizes, from a listing that is newer than the partition's state
+	Listed []string                       // the clusters whose folders Sizes covers; the check lists the others
+	Needed map[tierstate.TierObject]bool  // if not nil, the check adds the objects that it finds, as Store.Objects does
 
-	within *state.OffsetRange // only objects with some of these offsets are checked; nil = all
+	within *topic.OffsetRange // only objects with some of these offsets are checked; nil = all
 }
 
 // ReadAll is the CheckOptions.Reads that selects every block.
-func ReadAll(object state.OffsetRange) state.OffsetRange { return object }
+func ReadAll(object topic.OffsetRange) topic.OffsetRange { return object }
 
 // Check finds all damage in the tier of the store's state, in no order. If contents is set, it also reads all objects.
 // It calls progress, never concurrently, with the bytes of batches checked so far. An error means that the bucket has
@@ -48,7 +50,7 @@ func (s *Store) Check(ctx context.Context, contents bool, progress func(done uin
 	}
 
 	var done uint64
-	c.Done = func(_ state.OffsetRange, bytes uint64, _ bool) {
+	c.Done = func(_ topic.OffsetRange, bytes uint64, _ bool) {
 		done += bytes
 		progress(done)
 	}
@@ -66,7 +68,7 @@ func (s *Store) Check(ctx context.Context, contents bool, progress func(done uin
 
 // CheckPartition is Check for one partition that has a tier. It uses only the caller's goroutine, and returns the
 // damage in order.
-func (s *Store) CheckPartition(ctx context.Context, p *state.Partition, o CheckOptions) ([]Damage, error) {
+func (s *Store) CheckPartition(ctx context.Context, p *topicstate.Partition, o CheckOptions) ([]Damage, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
@@ -82,12 +84,12 @@ var ErrNotLost = errors.New("these are not exactly the offsets of lost records (
 // ConfirmLoss checks a range of a partition's tier before it is given up. No record in it may be readable, and it must
 // include each lost object or block that it touches completely. Otherwise the error wraps ErrNotLost. Any other error
 // comes from the bucket.
-func (s *Store) ConfirmLoss(ctx context.Context, p *state.Partition, lost state.OffsetRange) error {
+func (s *Store) ConfirmLoss(ctx context.Context, p *topicstate.Partition, lost topic.OffsetRange) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 
 	// A mistyped range may have terabytes, so the first readable block ends the check.
-	stopIfIntact := func(offsets state.OffsetRange, _ uint64, intact bool) {
+	stopIfIntact := func(offsets topic.OffsetRange, _ uint64, intact bool) {
 		if intact {
 			readable := offsets.Overlap(lost)
 			cancel(fmt.Errorf("%w: the offsets %d-%d can be read", ErrNotLost, readable.From, readable.End-1))
@@ -138,14 +140,14 @@ func (c *checker) do(work func() error) {
 }
 
 // partition follows the links of a partition, and checks each object.
-func (c *checker) partition(ctx context.Context, p *state.Partition) error {
-	within := state.OffsetRange{End: math.MaxInt64}
+func (c *checker) partition(ctx context.Context, p *topicstate.Partition) error {
+	within := topic.OffsetRange{End: math.MaxInt64}
 	if c.within != nil {
 		within = *c.within
 	}
-	reaches := func(l *state.TierLink) bool { return l.Next > within.From }
+	reaches := func(l *tierstate.TierLink) bool { return l.Next > within.From }
 
-	stored := &listing{bucket: c.store.Bucket, sizes: map[state.TierObject]int64{}, clusters: slices.Clip(c.Listed)}
+	stored := &listing{bucket: c.store.Bucket, sizes: map[tierstate.TierObject]int64{}, clusters: slices.Clip(c.Listed)}
 	maps.Copy(stored.sizes, c.Sizes)
 
 	for link, err := range c.store.uncachedIndex(p).objects(ctx, p.Low, reaches) {
@@ -167,7 +169,8 @@ func (c *checker) partition(ctx context.Context, p *state.Partition) error {
 }
 
 // object checks that an object exists and is long enough, and reads the blocks that CheckOptions.Reads selects.
-func (c *checker) object(ctx context.Context, p *state.Partition, link *state.TierLink, stored *listing) error {
+func (c *checker) object(ctx context.Context, p *topicstate.Partition, link *tierstate.TierLink,
+	stored *listing) error {
 	whole := entryOf(link)
 	if !isWanted(p, whole) {
 		return nil
@@ -176,9 +179,9 @@ func (c *checker) object(ctx context.Context, p *state.Partition, link *state.Ti
 		return c.note(p, whole, errUnreachable)
 	}
 
-	var reads state.OffsetRange
+	var reads topic.OffsetRange
 	if c.Reads != nil {
-		reads = c.Reads(state.OffsetRange{From: max(link.Base, p.Low), End: link.Next})
+		reads = c.Reads(topic.OffsetRange{From: max(link.Base, p.Low), End: link.Next})
 	}
 
 	err := stored.check(ctx, p, &link.Table)
@@ -192,7 +195,8 @@ func (c *checker) object(ctx context.Context, p *state.Partition, link *state.Ti
 
 // blocks reads the blocks of an object that overlap a range. It continues after a damaged block, and after a download
 // that broke off.
-func (c *checker) blocks(ctx context.Context, p *state.Partition, link *state.TierLink, reads state.OffsetRange) error {
+func (c *checker) blocks(ctx context.Context, p *topicstate.Partition, link *tierstate.TierLink,
+	reads topic.OffsetRange) error {
 	blocks, err := c.store.uncachedIndex(p).blocks(ctx, link, reads.From)
 	if err != nil {
 		return c.note(p, entryOf(link), err)
@@ -218,7 +222,7 @@ func (c *checker) blocks(ctx context.Context, p *state.Partition, link *state.Ti
 }
 
 // note counts a block or an object as done, with the error of its check. It returns the error unless that is damage.
-func (c *checker) note(p *state.Partition, e *entry, err error) error {
+func (c *checker) note(p *topicstate.Partition, e *entry, err error) error {
 	damage, isDamage := errors.AsType[*Damage](asDamage(p, e, err))
 	if err != nil && !isDamage {
 		return err
@@ -240,12 +244,12 @@ func (c *checker) note(p *state.Partition, e *entry, err error) error {
 // listing has the sizes of a partition's objects. It lists the folder of each cluster on first use.
 type listing struct {
 	bucket   bucket.Bucket
-	sizes    map[state.TierObject]int64
+	sizes    map[tierstate.TierObject]int64
 	clusters []string
 }
 
 // check returns an error that wraps storage.ErrCorrupt if the object of a part is missing or too short.
-func (l *listing) check(ctx context.Context, p *state.Partition, part *state.ObjectRange) error {
+func (l *listing) check(ctx context.Context, p *topicstate.Partition, part *tierstate.ObjectRange) error {
 	if !slices.Contains(l.clusters, part.Cluster) {
 		for o, err := range l.bucket.List(ctx, PartitionPrefix(part.Cluster, p.ID), "") {
 			if err != nil {

@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -24,7 +24,7 @@ const (
 // Damage is a range of records that cannot be read because of an object. As an error it wraps storage.ErrCorrupt.
 type Damage struct {
 	Partition topic.PartitionID
-	state.OffsetRange
+	topic.OffsetRange
 	Object  string
 	Problem string
 }
@@ -36,7 +36,7 @@ func (d *Damage) Error() string {
 func (d *Damage) Unwrap() error { return storage.ErrCorrupt }
 
 // asDamage turns the error of a read into a *Damage, unless the bucket itself has failed.
-func asDamage(p *state.Partition, e *entry, err error) error {
+func asDamage(p *topicstate.Partition, e *entry, err error) error {
 	if !errors.Is(err, storage.ErrCorrupt) {
 		return err
 	}
@@ -57,14 +57,14 @@ func asDamage(p *state.Partition, e *entry, err error) error {
 }
 
 // unresolved returns the parts of the damage that are neither deleted nor given up.
-func (d *Damage) unresolved(p *state.Partition) (parts []Damage) {
+func (d *Damage) unresolved(p *topicstate.Partition) (parts []Damage) {
 	end := min(d.End, p.Local())
 
 	for at := max(d.From, p.Low); at < end; {
 		lost := p.Tier.NextLost(at)
 		if at < lost.From {
 			part := *d
-			part.OffsetRange = state.OffsetRange{From: at, End: min(end, lost.From)}
+			part.OffsetRange = topic.OffsetRange{From: at, End: min(end, lost.From)}
 			parts = append(parts, part)
 		}
 		at = lost.End
@@ -74,7 +74,7 @@ func (d *Damage) unresolved(p *state.Partition) (parts []Damage) {
 }
 
 // isWanted reports whether a block that is not deleted has records that were not given up.
-func isWanted(p *state.Partition, e *entry) bool {
+func isWanted(p *topicstate.Partition, e *entry) bool {
 	from := max(e.base, p.Low)
 	lost := p.Tier.NextLost(from)
 
@@ -82,7 +82,7 @@ func isWanted(p *state.Partition, e *entry) bool {
 }
 
 // countWanted returns how many blocks come before the first one that was given up.
-func countWanted(p *state.Partition, blocks []entry) int {
+func countWanted(p *topicstate.Partition, blocks []entry) int {
 	n := slices.IndexFunc(blocks, func(e entry) bool { return !isWanted(p, &e) })
 	if n < 0 {
 		return len(blocks)
@@ -92,7 +92,7 @@ func countWanted(p *state.Partition, blocks []entry) int {
 }
 
 // appendLost appends batches without records, as compaction leaves them, for offsets that were given up.
-func appendLost(dst []byte, p *state.Partition, lost state.OffsetRange) []byte {
+func appendLost(dst []byte, p *topicstate.Partition, lost topic.OffsetRange) []byte {
 	for at := lost.From; at < lost.End; {
 		next := min(lost.End, at+math.MaxInt32)
 		removed := batch.RunBuilder{Base: at}

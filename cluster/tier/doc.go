@@ -1,13 +1,14 @@
 // Package tier keeps the old records of a partition in a bucket, and reads a partition wherever its records are.
 //
 // An object has blocks of stored batches, and then a table of these blocks, with links to the tables of earlier
-// objects. The replicated state has links to the newest objects, and to ever fewer of the older ones (state.TierLink).
-// A link holds the SHA-256 of its table, and a table those of its blocks. So write access to the bucket is enough to
-// make records unreadable, but not to change them. Everything is encrypted with keys that only the state has.
+// objects. The replicated state has links to the newest objects, and to ever fewer of the older ones
+// (tierstate.TierLink). A link holds the SHA-256 of its table, and a table those of its blocks. So write access to the
+// bucket is enough to make records unreadable, but not to change them. Everything is encrypted with keys that only the
+// state has.
 //
 // # Records
 //
-// Three offsets of state.Partition say where a record is:
+// Three offsets of topicstate.Partition say where a record is:
 //
 //	              Low                       Local()                  Next
 //	--- deleted ---|--- tiered (in bucket) ---|--- local (on disks) ---|
@@ -32,9 +33,9 @@
 //	                      |                                                                      ^    by a sweep
 //	                      +------------------- the command fails, or is never proposed ----------+
 //
-// A GC snapshot (state.GCSnapshot) is a copy of the links of all partitions at one raft entry. If an object was begun
-// before that entry and cannot be reached from the snapshot, no later state needs it. A sweep deletes such an object
-// once the archive can no longer restore an earlier state.
+// A GC snapshot (tierstate.GCSnapshot) is a copy of the links of all partitions at one raft entry. If an object was
+// begun before that entry and cannot be reached from the snapshot, no later state needs it. A sweep deletes such an
+// object once the archive can no longer restore an earlier state.
 //
 // # Invariants
 //

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -35,7 +36,7 @@ func firstRedeliverable(view *state.View, id topic.PartitionID) topic.Offset {
 	}
 
 	// The groups of a topic that is being restored get their positions only at the end.
-	if state.IsHidden(part.Topic) {
+	if topicstate.IsHidden(part.Topic) {
 		return 0
 	}
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/cluster/archive"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -20,7 +20,7 @@ import (
 // The names of objects. They lie beside the folders of the archive, so that deleting an old archive spares them.
 //
 //	tier/CLUSTER/PARTITION/AT-RANDOM  records; in partition 0, a GC snapshot or a probe. archive.WriterSuffix follows
-//	tier/marker/ID                    ties the bucket to state.Tiering
+//	tier/marker/ID                    ties the bucket to tierstate.Tiering
 //	tier/heir/CLUSTER/EPOCH           has the ID of the successor, which has taken over the objects of CLUSTER
 //	tier/lineage/CLUSTER/EVERY        has the ancestors of CLUSTER, which writes a GC snapshot each EVERY ms
 //
@@ -53,12 +53,12 @@ func PartitionPrefix(cluster string, id topic.PartitionID) string {
 }
 
 // Name returns the name of an object. Names sort by partition.
-func Name(id topic.PartitionID, o state.TierObject) string {
+func Name(id topic.PartitionID, o tierstate.TierObject) string {
 	return fmt.Sprintf("%s%016x-%08x%s", PartitionPrefix(o.Cluster, id), o.At, o.Random, archive.WriterSuffix(o.Writer))
 }
 
 // ParseName is the inverse of Name. ok is false for any other name.
-func ParseName(name string) (id topic.PartitionID, o state.TierObject, ok bool) {
+func ParseName(name string) (id topic.PartitionID, o tierstate.TierObject, ok bool) {
 	cluster, rest, _ := strings.Cut(strings.TrimPrefix(name, folder), "/")
 	o.Cluster = cluster
 	rest, o.Writer = archive.CutWriter(rest)
@@ -69,7 +69,7 @@ func ParseName(name string) (id topic.PartitionID, o state.TierObject, ok bool) 
 
 // table is the last part of an object.
 type table struct {
-	links  []state.TierLink
+	links  []tierstate.TierLink
 	blocks []entry
 }
 
@@ -82,10 +82,10 @@ type entry struct {
 	bytes      uint64 // the size of its stored batches
 	lastMs     int64  // the latest append time
 	maxMs      int64  // the largest timestamp; at least 0
-	part       state.ObjectRange
+	part       tierstate.ObjectRange
 }
 
-func (e *entry) offsets() state.OffsetRange { return state.OffsetRange{From: e.base, End: e.next} }
+func (e *entry) offsets() topic.OffsetRange { return topic.OffsetRange{From: e.base, End: e.next} }
 
 // fields leaves out the name of the object, because a block is always in the same object as its table.
 func (e *entry) fields(f *codec.Fields) {
@@ -100,12 +100,12 @@ func (e *entry) fields(f *codec.Fields) {
 }
 
 // entryOf describes a whole object as if it were one block.
-func entryOf(l *state.TierLink) *entry {
+func entryOf(l *tierstate.TierLink) *entry {
 	return &entry{base: l.Base, next: l.Next, bytes: l.Bytes, lastMs: l.LastMs, maxMs: l.MaxMs, part: l.Table}
 }
 
 func (t *table) fields(f *codec.Fields) {
-	state.TierLinksFields(f, &t.links, state.TierLinksMax+state.TierObjectsMax)
+	tierstate.TierLinksFields(f, &t.links, tierstate.TierLinksMax+tierstate.TierObjectsMax)
 	codec.Packed(f, &t.blocks, blocksMax, (*entry).fields)
 }
 
@@ -113,7 +113,7 @@ func (t *table) encode(version uint8) []byte {
 	return codec.AppendFields(format.Tier.AppendHeader(nil, version), t.fields)
 }
 
-func parseTable(b []byte, object state.TierObject) (*table, error) {
+func parseTable(b []byte, object tierstate.TierObject) (*table, error) {
 	t := new(table)
 	err := parse(b, t.fields)
 
@@ -136,7 +136,7 @@ func parse(b []byte, fields func(*codec.Fields)) error {
 }
 
 // cipherFor returns the cipher of one object.
-func cipherFor(key *state.TierKey, name string) (cipher.AEAD, error) {
+func cipherFor(key *tierstate.TierKey, name string) (cipher.AEAD, error) {
 	objectKey, err := hkdf.Key(sha256.New, key[:], nil, "waxwing "+name, len(key))
 	if err != nil {
 		return nil, err

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -33,7 +33,7 @@ func FuzzTable(f *testing.F) {
 
 // A sweep deletes by names that it makes from parsed ones, so each object must have only one.
 func TestOnlyOneNameMeansAnObject(t *testing.T) {
-	object := state.TierObject{Cluster: "C", At: 0xab, Writer: 0xcd, Random: 1 << 31}
+	object := tierstate.TierObject{Cluster: "C", At: 0xab, Writer: 0xcd, Random: 1 << 31}
 	const name = "tier/C/0000000000000007/00000000000000ab-80000000.w000000cd"
 	if id, got, ok := tier.ParseName(name); !ok || id != 7 || got != object {
 		t.Errorf("got %d, %+v, %v", id, got, ok)

@@ -8,30 +8,31 @@ import (
 	"math"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // index finds the objects and blocks of a partition that has a tier, by following its links.
 type index struct {
-	p    *state.Partition
-	read func(context.Context, *state.Partition, state.ObjectRange) (*table, error)
+	p    *topicstate.Partition
+	read func(context.Context, *topicstate.Partition, tierstate.ObjectRange) (*table, error)
 }
 
-func (s *Store) index(p *state.Partition) index { return index{p, s.cachedTable} }
+func (s *Store) index(p *topicstate.Partition) index { return index{p, s.cachedTable} }
 
 // uncachedIndex is for checks: a cached table would hide that its object is gone.
-func (s *Store) uncachedIndex(p *state.Partition) index { return index{p, s.readTable} }
+func (s *Store) uncachedIndex(p *topicstate.Partition) index { return index{p, s.readTable} }
 
 // errUnreachable means that records cannot be found, because every object with a link to them is missing or damaged.
 var errUnreachable = fmt.Errorf("%w: the object that says where these records are in the bucket is missing or damaged",
 	storage.ErrCorrupt)
 
 // isUnreachable reports whether a link only stands in for objects that cannot be found.
-func isUnreachable(l *state.TierLink) bool { return l.Table.Size == 0 }
+func isUnreachable(l *tierstate.TierLink) bool { return l.Table.Size == 0 }
 
-func everyLink(*state.TierLink) bool { return true }
+func everyLink(*tierstate.TierLink) bool { return true }
 
 // objects yields, in order, the links to the objects that end after the offset from and that match. A link that does
 // not match is skipped together with the unknown objects before it. So if an object matches, match must also hold for
@@ -40,8 +41,8 @@ func everyLink(*state.TierLink) bool { return true }
 // A run of objects that cannot be found comes as one link; see isUnreachable. An error means that the bucket has
 // failed.
 func (idx index) objects(ctx context.Context, from topic.Offset,
-	match func(*state.TierLink) bool) iter.Seq2[*state.TierLink, error] {
-	return func(yield func(*state.TierLink, error) bool) {
+	match func(*tierstate.TierLink) bool) iter.Seq2[*tierstate.TierLink, error] {
+	return func(yield func(*tierstate.TierLink, error) bool) {
 		w := linkWalk{index: idx, at: from, ahead: idx.p.Tier.Links, intact: map[uint32]bool{}}
 
 		for len(w.ahead) > 0 {
@@ -70,13 +71,13 @@ func (idx index) objects(ctx context.Context, from topic.Offset,
 
 // orReplaced returns the link itself, unless its object is a copy from Writer.Erase that is missing or damaged while
 // the original is intact. Then it returns the link to the original. A replica of the bucket may lack the copy.
-func (idx index) orReplaced(ctx context.Context, link *state.TierLink) (*state.TierLink, error) {
+func (idx index) orReplaced(ctx context.Context, link *tierstate.TierLink) (*tierstate.TierLink, error) {
 	replaced := idx.p.Tier.Replaced
 	if len(replaced) == 0 || replaced[0].Next != link.Next {
 		return link, nil
 	}
 
-	for _, candidate := range []*state.TierLink{link, &replaced[0]} {
+	for _, candidate := range []*tierstate.TierLink{link, &replaced[0]} {
 		if _, err := idx.read(ctx, idx.p, candidate.Table); !errors.Is(err, storage.ErrCorrupt) {
 			return candidate, err
 		}
@@ -88,14 +89,14 @@ func (idx index) orReplaced(ctx context.Context, link *state.TierLink) (*state.T
 // linkWalk iterates over the objects of a partition, from older to newer ones.
 type linkWalk struct {
 	index
-	at          topic.Offset     // the walk has passed all records before this offset
-	passedBytes uint64           // TotalBytes of the last link that was passed
-	ahead       []state.TierLink // the known links that are not passed; never changed in place
-	intact      map[uint32]bool  // by Number: whether the table of an object ahead could be read; absent if not tried
+	at          topic.Offset         // the walk has passed all records before this offset
+	passedBytes uint64               // TotalBytes of the last link that was passed
+	ahead       []tierstate.TierLink // the known links that are not passed; never changed in place
+	intact      map[uint32]bool      // by Number: whether the table of an object ahead could be read; absent if not tried
 }
 
 // pass moves the walk beyond the first link ahead.
-func (w *linkWalk) pass(link *state.TierLink) {
+func (w *linkWalk) pass(link *tierstate.TierLink) {
 	w.at = max(w.at, link.Next)
 	w.passedBytes = max(w.passedBytes, link.TotalBytes)
 	w.ahead = w.ahead[1:]
@@ -127,23 +128,23 @@ func (w *linkWalk) fillGap(ctx context.Context) error {
 		return nil
 	}
 
-	w.ahead = slices.Concat([]state.TierLink{w.unreachable()}, w.ahead)
+	w.ahead = slices.Concat([]tierstate.TierLink{w.unreachable()}, w.ahead)
 	return nil
 }
 
 // unreachable returns a link that stands in for the objects before the first known one. It names that first object,
 // whose table should lead to them, and uses its times as upper bounds.
-func (w *linkWalk) unreachable() state.TierLink {
+func (w *linkWalk) unreachable() tierstate.TierLink {
 	next := &w.ahead[0]
 	total := next.TotalBytes - next.Bytes
 
-	return state.TierLink{Number: next.Number - 1, Base: w.at, Next: next.Base,
+	return tierstate.TierLink{Number: next.Number - 1, Base: w.at, Next: next.Base,
 		Bytes: total - w.passedBytes, TotalBytes: total, LastMs: next.LastMs, MaxMs: next.MaxMs,
-		Table: state.ObjectRange{TierObject: next.Table.TierObject}}
+		Table: tierstate.ObjectRange{TierObject: next.Table.TierObject}}
 }
 
 // objectAt returns the link to the object that has an offset.
-func (idx index) objectAt(ctx context.Context, at topic.Offset) (*state.TierLink, error) {
+func (idx index) objectAt(ctx context.Context, at topic.Offset) (*tierstate.TierLink, error) {
 	for link, err := range idx.objects(ctx, at, everyLink) {
 		return link, err
 	}
@@ -153,7 +154,7 @@ func (idx index) objectAt(ctx context.Context, at topic.Offset) (*state.TierLink
 
 // blocks returns the blocks of an object that end after the offset from. Without an error, there is at least one. An
 // object that was given up counts as one block. The error may be a *Damage.
-func (idx index) blocks(ctx context.Context, link *state.TierLink, from topic.Offset) ([]entry, error) {
+func (idx index) blocks(ctx context.Context, link *tierstate.TierLink, from topic.Offset) ([]entry, error) {
 	whole := entryOf(link)
 	if !isWanted(idx.p, whole) {
 		return []entry{*whole}, nil
@@ -177,11 +178,11 @@ func (idx index) blocks(ctx context.Context, link *state.TierLink, from topic.Of
 
 // findBlock returns the first offset at or after from whose block matches, or the end of the tier. match is also
 // applied to whole objects, to skip them unread. So it must hold for a run of blocks if it holds for one of them.
-func (s *Store) findBlock(ctx context.Context, p *state.Partition, from topic.Offset,
+func (s *Store) findBlock(ctx context.Context, p *topicstate.Partition, from topic.Offset,
 	match func(*entry) bool) (topic.Offset, error) {
 	idx := s.index(p)
 
-	for link, err := range idx.objects(ctx, from, func(l *state.TierLink) bool { return match(entryOf(l)) }) {
+	for link, err := range idx.objects(ctx, from, func(l *tierstate.TierLink) bool { return match(entryOf(l)) }) {
 		if err != nil {
 			return from, err
 		}
@@ -204,7 +205,8 @@ func (s *Store) findBlock(ctx context.Context, p *state.Partition, from topic.Of
 // Keep applies a size limit. It returns the highest offset from which the tier still has at least keep bytes, or p.Low
 // if it has less, and the bytes from there on. It counts whole blocks, except those that were given up. The partition
 // must have a tier.
-func (s *Store) Keep(ctx context.Context, p *state.Partition, keep uint64) (from topic.Offset, bytes uint64, _ error) {
+func (s *Store) Keep(ctx context.Context, p *topicstate.Partition, keep uint64) (from topic.Offset, bytes uint64,
+	_ error) {
 	const all = math.MaxInt64
 	idx := s.index(p)
 	keep = min(keep, all)
@@ -237,7 +239,7 @@ func (idx index) newest(ctx context.Context, low topic.Offset, keep uint64) (fro
 	p := idx.p
 
 	// The result lies in the first object after which fewer than keep bytes follow, so one iteration is enough.
-	for link, err := range idx.objects(ctx, low, func(l *state.TierLink) bool { return p.Tier.BytesAfter(l) < keep }) {
+	for link, err := range idx.objects(ctx, low, func(l *tierstate.TierLink) bool { return p.Tier.BytesAfter(l) < keep }) {
 		if err != nil {
 			return 0, 0, err
 		}
@@ -256,7 +258,7 @@ func (idx index) newest(ctx context.Context, low topic.Offset, keep uint64) (fro
 }
 
 // Objects adds the objects of a partition's tier to needed. It returns a *Damage if it cannot find all of them.
-func (s *Store) Objects(ctx context.Context, p *state.Partition, needed map[state.TierObject]bool) error {
+func (s *Store) Objects(ctx context.Context, p *topicstate.Partition, needed map[tierstate.TierObject]bool) error {
 	for link, err := range s.uncachedIndex(p).objects(ctx, p.Low, everyLink) {
 		if err != nil {
 			return err

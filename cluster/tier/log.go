@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -122,7 +123,7 @@ func (l *Log) Read(view *state.View, identity string, id topic.PartitionID, from
 }
 
 // readTier is Read for an offset in the tier of a partition.
-func (l *Log) readTier(identity string, p *state.Partition, from topic.Offset, maxBytes int,
+func (l *Log) readTier(identity string, p *topicstate.Partition, from topic.Offset, maxBytes int,
 	dst []byte) ([]byte, topic.Offset, error) {
 	lost := p.Tier.NextLost(from)
 	if from < lost.From {
@@ -168,7 +169,7 @@ func (l *Log) ReadLocal(view *state.View, id topic.PartitionID, from topic.Offse
 	// The state forgets aborted transactions once a merge that removes their records is committed. Until this node has
 	// carried out that merge, its segments still have these records, and the view cannot filter them. So the reader waits.
 	if from < p.ForgottenBelow && !l.Local.HasMerged(p.ForgottenMerges) {
-		if p.ForgottenMerges == state.MergesUndone {
+		if p.ForgottenMerges == topicstate.MergesUndone {
 			return dst, from, 0, fmt.Errorf("%w: a repair has brought back aborted records below offset %d, which cannot be "+
 				"told from committed ones", storage.ErrCorrupt, p.ForgottenBelow)
 		}
@@ -237,7 +238,7 @@ func (l *Log) OffsetAt(ctx context.Context, identity string, id topic.PartitionI
 
 // TimeInTier returns the first offset in the tier of a partition that was appended at or after timeMs, or the end of
 // the tier if there is none. atMs is a lower bound of the append times from that offset on.
-func (l *Log) TimeInTier(ctx context.Context, identity string, p *state.Partition, timeMs int64) (at topic.Offset,
+func (l *Log) TimeInTier(ctx context.Context, identity string, p *topicstate.Partition, timeMs int64) (at topic.Offset,
 	atMs int64, err error) {
 	if timeMs <= p.Tier.FirstMs {
 		return p.Low, p.Tier.FirstMs, nil
@@ -270,7 +271,7 @@ func (l *Log) TimeInTier(ctx context.Context, identity string, p *state.Partitio
 }
 
 // findBlock is like Store.findBlock, but gives up after ReadTimeout, and reports a failing bucket as a *Pending.
-func (l *Log) findBlock(ctx context.Context, p *state.Partition, from topic.Offset,
+func (l *Log) findBlock(ctx context.Context, p *topicstate.Partition, from topic.Offset,
 	match func(*entry) bool) (topic.Offset, error) {
 	limited, cancel := tick.WithTimeout(ctx, ReadTimeout, nil)
 	defer cancel()
@@ -386,7 +387,7 @@ func (l *Log) TierStatus() *protocol.TierStatus {
 	view := l.view()
 	s := new(protocol.TierStatus)
 	tiered := false
-	view.StoredTopics(func(t *state.Topic) bool {
+	view.StoredTopics(func(t *topicstate.Topic) bool {
 		for i := 0; i < len(t.Partitions) && t.Spec.Tiered; i++ {
 			local, _ := l.PartitionBytes(t.Partitions[i])
 			s.LocalBytes += local

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -18,7 +18,7 @@ import (
 // newSmallTier has more objects than links, so that most of them are found only through others.
 func newSmallTier(t *testing.T, seed uint64) *writerModel {
 	m := newWriterModel(t, seed)
-	m.links = state.TierLinksMin
+	m.links = tierstate.TierLinksMin
 	for range 40 {
 		m.offload(0)
 	}
@@ -27,18 +27,20 @@ func newSmallTier(t *testing.T, seed uint64) *writerModel {
 }
 
 // denseLinks is how many of a small tier's newest objects have a link in the state.
-const denseLinks = state.TierLinksMin / 2
+const denseLinks = tierstate.TierLinksMin / 2
 
-func (m *writerModel) nameOf(l state.TierLink) string { return tier.Name(m.p.ID, l.Table.TierObject) }
+func (m *writerModel) nameOf(l tierstate.TierLink) string {
+	return tier.Name(m.p.ID, l.Table.TierObject)
+}
 
-func (m *writerModel) lose(objects []state.TierLink) {
+func (m *writerModel) lose(objects []tierstate.TierLink) {
 	for _, l := range objects {
 		delete(m.bucket.objects, m.nameOf(l))
 	}
 }
 
 // unreadable returns the objects whose records a new node cannot read. A check must report exactly their offsets.
-func (m *writerModel) unreadable() (objects []state.TierLink) {
+func (m *writerModel) unreadable() (objects []tierstate.TierLink) {
 	m.t.Helper()
 	m.forget()
 
@@ -74,7 +76,7 @@ func appendOffsets(list []topic.Offset, from, end topic.Offset) []topic.Offset {
 	return list
 }
 
-func (m *writerModel) wantUnreadable(what string, want ...state.TierLink) {
+func (m *writerModel) wantUnreadable(what string, want ...tierstate.TierLink) {
 	m.t.Helper()
 	if got := m.unreadable(); !slices.Equal(got, want) {
 		m.t.Fatalf("%s: %d objects cannot be read, want %d:\n%v\n%v", what, len(got), len(want), got, want)
@@ -121,7 +123,7 @@ func TestRunsOfMissingObjectsCostOnlyTheirOwnRecords(t *testing.T) {
 	all := m.bucket.objects
 
 	for range suite.Pick(30, 100, 3000) {
-		var lost []state.TierLink
+		var lost []tierstate.TierLink
 		for i := 0; i < len(m.written); i += 1 + m.IntN(3) {
 			end := min(i+m.IntN(denseLinks), len(m.written))
 			lost = append(lost, m.written[i:end]...)
@@ -155,7 +157,7 @@ func TestALateReplicaCostsOnlyTheNewestRecordsAlsoMuchLater(t *testing.T) {
 func TestALongerRunHidesFewObjectsAndNothingStandsInForThem(t *testing.T) {
 	suite.Need(t, suite.Check)
 	m := newWriterModel(t, suite.Seed(t))
-	m.links = state.TierLinksMin
+	m.links = tierstate.TierLinksMin
 	for range 200 {
 		m.publish(0)
 		_, err := m.Append(t.Context(), &m.p, m.p.Next, m.source)
@@ -170,10 +172,10 @@ func TestALongerRunHidesFewObjectsAndNothingStandsInForThem(t *testing.T) {
 		if len(got) < run || len(got) > 3*run || !slices.Equal(got, m.written[200-len(got):]) {
 			t.Fatalf("without the last %d objects, %d cannot be read", run, len(got))
 		}
-		m.check(m.Store.ConfirmLoss(t.Context(), &m.p, state.OffsetRange{From: got[0].Base, End: m.p.Tier.End}))
+		m.check(m.Store.ConfirmLoss(t.Context(), &m.p, topic.OffsetRange{From: got[0].Base, End: m.p.Tier.End}))
 
 		// A sweep must not take hidden objects for garbage.
-		err := m.Store.Objects(t.Context(), &m.p, map[state.TierObject]bool{})
+		err := m.Store.Objects(t.Context(), &m.p, map[tierstate.TierObject]bool{})
 		if len(got) > run && !errors.Is(err, storage.ErrCorrupt) {
 			t.Fatalf("with %d hidden objects, the list of needed ones ends with %v", len(got)-run, err)
 		}
@@ -193,7 +195,7 @@ func TestOnlyExactlyTheLostRangeIsConfirmed(t *testing.T) {
 	middle := m.written[11].Base
 	end := m.written[11].Next
 
-	for asked, want := range map[state.OffsetRange]error{
+	for asked, want := range map[topic.OffsetRange]error{
 		{From: from, End: end}:     nil,
 		{From: middle, End: end}:   nil,
 		{From: from - 1, End: end}: tier.ErrNotLost,
@@ -227,7 +229,7 @@ func TestRetentionAndErasurePassOverWhatWasGivenUp(t *testing.T) {
 		lost := found[0].OffsetRange
 		m.check(m.Store.ConfirmLoss(t.Context(), &m.p, lost))
 
-		m.p.Tier.Lost = []state.OffsetRange{lost}
+		m.p.Tier.Lost = []topic.OffsetRange{lost}
 		clear(m.records[lost.From:lost.End])
 		m.trim(1)
 		_, _, err = m.Store.Keep(t.Context(), &m.p, math.MaxUint64)
@@ -244,7 +246,7 @@ func TestRetentionAndErasurePassOverWhatWasGivenUp(t *testing.T) {
 
 func TestTheOriginalStandsInForALateCopyWithoutDeletedRecords(t *testing.T) {
 	m := newSmallTier(t, 1)
-	original := m.written[slices.IndexFunc(m.written[3:], func(l state.TierLink) bool { return l.Next-l.Base > 2 })+3]
+	original := m.written[slices.IndexFunc(m.written[3:], func(l tierstate.TierLink) bool { return l.Next-l.Base > 2 })+3]
 	m.trim(original.Base + 1)
 	m.erase()
 	if m.needed()[m.nameOf(original)] != nil {
@@ -256,7 +258,7 @@ func TestTheOriginalStandsInForALateCopyWithoutDeletedRecords(t *testing.T) {
 	m.bucket.objects = m.needed()
 	m.search(m.read(false))
 
-	err := m.Store.ConfirmLoss(t.Context(), &m.p, state.OffsetRange{From: m.p.Low, End: original.Next})
+	err := m.Store.ConfirmLoss(t.Context(), &m.p, topic.OffsetRange{From: m.p.Low, End: original.Next})
 	if !errors.Is(err, tier.ErrNotLost) {
 		t.Errorf("giving up its records gives %v", err)
 	}
@@ -268,9 +270,9 @@ func TestTheOriginalStandsInForALateCopyWithoutDeletedRecords(t *testing.T) {
 
 func TestRecordsThatWereGivenUpCountTowardsNoLimit(t *testing.T) {
 	m := newSmallTier(t, suite.Seed(t))
-	for _, run := range [][]state.TierLink{m.written[:1], m.written[10:13], m.written[38:]} {
+	for _, run := range [][]tierstate.TierLink{m.written[:1], m.written[10:13], m.written[38:]} {
 		m.lose(run)
-		m.p.Tier.Lost = append(m.p.Tier.Lost, state.OffsetRange{From: run[0].Base, End: run[len(run)-1].Next})
+		m.p.Tier.Lost = append(m.p.Tier.Lost, topic.OffsetRange{From: run[0].Base, End: run[len(run)-1].Next})
 	}
 
 	var readable uint64

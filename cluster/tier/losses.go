@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -43,7 +43,7 @@ func (l *Losses) add(d Damage) {
 }
 
 // open returns the open losses of a partition.
-func (l *Losses) open(p *state.Partition) (open []Damage) {
+func (l *Losses) open(p *topicstate.Partition) (open []Damage) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
@@ -56,12 +56,12 @@ func (l *Losses) open(p *state.Partition) (open []Damage) {
 
 // Check is like Store.CheckPartition, but also reads the blocks that are known to be damaged. It records the result,
 // and reports whether the partition has an open loss.
-func (l *Losses) Check(ctx context.Context, p *state.Partition, o CheckOptions) (hasLoss bool, _ error) {
+func (l *Losses) Check(ctx context.Context, p *topicstate.Partition, o CheckOptions) (hasLoss bool, _ error) {
 	known := l.open(p)
 	sample := o.Reads
 
 	// A damaged object has the right size. If its blocks were not read again, the check would clear the loss.
-	o.Reads = func(object state.OffsetRange) (reads state.OffsetRange) {
+	o.Reads = func(object topic.OffsetRange) (reads topic.OffsetRange) {
 		if sample != nil {
 			reads = sample(object)
 		}
@@ -86,7 +86,7 @@ func (l *Losses) Check(ctx context.Context, p *state.Partition, o CheckOptions) 
 }
 
 // span returns the smallest range that has the offsets of two others.
-func span(a, b state.OffsetRange) state.OffsetRange {
+func span(a, b topic.OffsetRange) topic.OffsetRange {
 	switch {
 	case a.IsEmpty():
 		return b
@@ -94,7 +94,7 @@ func span(a, b state.OffsetRange) state.OffsetRange {
 		return a
 	}
 
-	return state.OffsetRange{From: min(a.From, b.From), End: max(a.End, b.End)}
+	return topic.OffsetRange{From: min(a.From, b.From), End: max(a.End, b.End)}
 }
 
 // joined makes one range of adjacent ones with the same problem. It keeps the name of the first object.

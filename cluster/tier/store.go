@@ -14,6 +14,8 @@ import (
 	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
@@ -82,7 +84,7 @@ func (s *Store) CheckMarker(ctx context.Context, id string) error {
 // parts downloads adjacent parts of one object with one request, and yields their decrypted contents. If buf has room
 // for all of them, they are stored there and stay valid. Otherwise each is valid only until the next. The first error
 // ends the iteration.
-func (s *Store) parts(ctx context.Context, id topic.PartitionID, key *state.TierKey, run []entry,
+func (s *Store) parts(ctx context.Context, id topic.PartitionID, key *tierstate.TierKey, run []entry,
 	buf []byte) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		first := run[0].part
@@ -149,7 +151,7 @@ func (s *Store) get(ctx context.Context, name string, pos, size int64) (io.ReadC
 
 // readPart fills b and checks its hash. Unlike io.ReadFull, it distinguishes an object that is too short, which is
 // damage, from a broken connection.
-func (s *Store) readPart(body io.Reader, b []byte, part *state.ObjectRange) error {
+func (s *Store) readPart(body io.Reader, b []byte, part *tierstate.ObjectRange) error {
 	for rest := b; len(rest) > 0; {
 		n, err := body.Read(rest)
 		s.downloaded.Add(uint64(n))
@@ -168,8 +170,8 @@ func (s *Store) readPart(body io.Reader, b []byte, part *state.ObjectRange) erro
 }
 
 // part downloads one part.
-func (s *Store) part(ctx context.Context, id topic.PartitionID, key *state.TierKey,
-	p state.ObjectRange) (content []byte, err error) {
+func (s *Store) part(ctx context.Context, id topic.PartitionID, key *tierstate.TierKey,
+	p tierstate.ObjectRange) (content []byte, err error) {
 	for content, err = range s.parts(ctx, id, key, []entry{{part: p}}, nil) {
 		// The only iteration sets the results.
 	}
@@ -177,7 +179,7 @@ func (s *Store) part(ctx context.Context, id topic.PartitionID, key *state.TierK
 }
 
 // readTable downloads a table.
-func (s *Store) readTable(ctx context.Context, p *state.Partition, at state.ObjectRange) (*table, error) {
+func (s *Store) readTable(ctx context.Context, p *topicstate.Partition, at tierstate.ObjectRange) (*table, error) {
 	select {
 	case s.tableReads <- struct{}{}:
 		defer func() { <-s.tableReads }()
@@ -194,7 +196,7 @@ func (s *Store) readTable(ctx context.Context, p *state.Partition, at state.Obje
 }
 
 // cachedTable is readTable through the cache. The caller must not change the result.
-func (s *Store) cachedTable(ctx context.Context, p *state.Partition, at state.ObjectRange) (*table, error) {
+func (s *Store) cachedTable(ctx context.Context, p *topicstate.Partition, at tierstate.ObjectRange) (*table, error) {
 	if t := s.cached(at.Sum); t != nil {
 		return t, nil
 	}

@@ -16,6 +16,8 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -47,16 +49,17 @@ type Writer struct {
 // Append uploads the records of a partition from its first local one to end-1, and returns the change that adds them to
 // its tier. end must be the end of a batch. If only the first records can be read or stored, Append returns a change
 // with these and no error, so that the next attempt does not upload them again.
-func (w *Writer) Append(ctx context.Context, p *state.Partition, end topic.Offset, src Source) (*state.TierChange,
+func (w *Writer) Append(ctx context.Context, p *topicstate.Partition, end topic.Offset,
+	src Source) (*tierstate.TierChange,
 	error) {
-	var links []state.TierLink
+	var links []tierstate.TierLink
 	if p.Tier != nil {
 		links = slices.Clip(p.Tier.Links) // so that append does not write into the state's array
 	}
 
 	change := ChangeOf(p)
 	blocks := &blockBuilder{src: src, from: p.Local(), end: end, expiredMs: w.expiryOf(p.ID)}
-	for blocks.from < end && blocks.err == nil && len(change.Objects) < state.TierObjectsMax {
+	for blocks.from < end && blocks.err == nil && len(change.Objects) < tierstate.TierObjectsMax {
 		link, err := w.putRecords(ctx, change, links, blocks, int64(cmp.Or(w.objectBytes, objectBytes)))
 		if err != nil && len(change.Objects) == 0 {
 			return nil, err
@@ -75,20 +78,20 @@ func (w *Writer) Append(ctx context.Context, p *state.Partition, end topic.Offse
 
 // ChangeOf returns a change that leaves the tier of a partition as it is. If the partition has no tier yet, the change
 // has a new random key.
-func ChangeOf(p *state.Partition) *state.TierChange {
+func ChangeOf(p *topicstate.Partition) *tierstate.TierChange {
 	if t := p.Tier; t != nil {
-		return &state.TierChange{Partition: p.ID, Key: t.Key, Before: t.End, Low: p.Low, Bytes: t.Bytes,
+		return &tierstate.TierChange{Partition: p.ID, Key: t.Key, Before: t.End, Low: p.Low, Bytes: t.Bytes,
 			Counted: t.Counted, FirstMs: t.FirstMs}
 	}
 
-	c := &state.TierChange{Partition: p.ID, Low: p.Low, Counted: p.Low}
+	c := &tierstate.TierChange{Partition: p.ID, Low: p.Low, Counted: p.Low}
 	rand.Read(c.Key[:])
 	return c
 }
 
 // Erase uploads a copy of the first object of a partition's tier without its deleted records, and returns the change
 // that replaces the original. It returns nil if that object has no deleted records. It calls yield before each block.
-func (w *Writer) Erase(ctx context.Context, p *state.Partition, yield func()) (*state.TierChange, error) {
+func (w *Writer) Erase(ctx context.Context, p *topicstate.Partition, yield func()) (*tierstate.TierChange, error) {
 	idx := w.Store.uncachedIndex(p)
 	first, err := idx.objectAt(ctx, p.Low)
 	if err != nil || first.Base >= p.Low {
@@ -123,8 +126,8 @@ func (w *Writer) Erase(ctx context.Context, p *state.Partition, yield func()) (*
 	copied.TotalBytes = first.TotalBytes
 	copied.LastMs = first.LastMs
 
-	change.Objects = []state.TierLink{copied}
-	change.Replaced = []state.TierLink{*first}
+	change.Objects = []tierstate.TierLink{copied}
+	change.Replaced = []tierstate.TierLink{*first}
 	change.Bytes = copied.Bytes + p.Tier.BytesAfter(first)
 	change.Counted = p.Low
 	change.FirstMs = blocks.firstMs
@@ -132,7 +135,7 @@ func (w *Writer) Erase(ctx context.Context, p *state.Partition, yield func()) (*
 }
 
 // contents yields the batches of adjacent blocks. A block that was given up is not read, and has no records.
-func (s *Store) contents(ctx context.Context, p *state.Partition, blocks []entry) iter.Seq2[[]byte, error] {
+func (s *Store) contents(ctx context.Context, p *topicstate.Partition, blocks []entry) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
 		for len(blocks) > 0 {
 			n := countWanted(p, blocks)
@@ -156,9 +159,10 @@ func (s *Store) contents(ctx context.Context, p *state.Partition, blocks []entry
 
 // putRecords uploads one object with the next blocks, and returns the link to it. links lead to the earlier objects,
 // and are stored in its table. The object ends after about bytesMax, or before a block that cannot be read.
-func (w *Writer) putRecords(ctx context.Context, change *state.TierChange, links []state.TierLink, blocks *blockBuilder,
-	bytesMax int64) (state.TierLink, error) {
-	link := state.TierLink{Base: blocks.from}
+func (w *Writer) putRecords(ctx context.Context, change *tierstate.TierChange, links []tierstate.TierLink,
+	blocks *blockBuilder,
+	bytesMax int64) (tierstate.TierLink, error) {
+	link := tierstate.TierLink{Base: blocks.from}
 	if len(links) > 0 {
 		link.Number = links[len(links)-1].Number + 1
 		link.TotalBytes = links[len(links)-1].TotalBytes
@@ -279,7 +283,7 @@ func (bb *blockBuilder) appendRead(block []byte, from topic.Offset) (_ []byte, e
 
 // object is an object that is being uploaded. After an error it writes nothing more.
 type object struct {
-	name    state.TierObject
+	name    tierstate.TierObject
 	version uint8
 	aead    cipher.AEAD
 	out     io.Writer
@@ -290,9 +294,9 @@ type object struct {
 }
 
 // add encrypts and writes one part, and returns its location.
-func (o *object) add(content []byte) state.ObjectRange {
+func (o *object) add(content []byte) tierstate.ObjectRange {
 	o.buf = o.aead.Seal(o.buf[:0], nil, content, nil)
-	part := state.ObjectRange{TierObject: o.name, Pos: o.size, Size: int64(len(o.buf)), Sum: sha256.Sum256(o.buf)}
+	part := tierstate.ObjectRange{TierObject: o.name, Pos: o.size, Size: int64(len(o.buf)), Sum: sha256.Sum256(o.buf)}
 	o.size += part.Size
 	if o.err == nil {
 		_, o.err = o.out.Write(o.buf)
@@ -304,13 +308,13 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // put uploads an object while fill writes its parts. It then reads the object back, because it may become the only copy
 // of its records. point names the failpoint.
-func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, key *state.TierKey,
+func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, key *tierstate.TierKey,
 	fill func(*object) error) (err error) {
 	in, out := io.Pipe()
 	sent := crc32.New(castagnoli)
 	back := crc32.New(castagnoli)
 	o := &object{version: format.Tier.At(w.View.ClusterVersion()), out: io.MultiWriter(out, sent)}
-	o.name = state.TierObject{Cluster: w.View.ClusterID(), At: w.View.Applied(), Writer: w.View.Writers().Current(),
+	o.name = tierstate.TierObject{Cluster: w.View.ClusterID(), At: w.View.Applied(), Writer: w.View.Writers().Current(),
 		Random: mathrand.Uint32()}
 	name := Name(id, o.name)
 	if o.aead, err = cipherFor(key, name); err != nil {
@@ -357,7 +361,7 @@ func (w *Writer) put(ctx context.Context, point string, id topic.PartitionID, ke
 // Probe uploads a small object, with which the nodes can test that they share a bucket, and returns its name. A sweep
 // deletes it later.
 func (w *Writer) Probe(ctx context.Context) (name string, _ error) {
-	err := w.put(ctx, "tier.probe", 0, new(state.TierKey), func(o *object) error {
+	err := w.put(ctx, "tier.probe", 0, new(tierstate.TierKey), func(o *object) error {
 		name = Name(0, o.add(nil).TierObject)
 		return nil
 	})
@@ -366,25 +370,25 @@ func (w *Writer) Probe(ctx context.Context) (name string, _ error) {
 }
 
 // partitionFields visits the fields that a GC snapshot stores for a partition.
-func partitionFields(p *state.Partition, f *codec.Fields) {
+func partitionFields(p *topicstate.Partition, f *codec.Fields) {
 	if f.Reading() {
-		p.Tier = new(state.Tier)
+		p.Tier = new(tierstate.Tier)
 	}
 	codec.Uint(f, &p.ID)
 	codec.UintMax(f, &p.Low, math.MaxInt64)
 	p.Tier.Fields(f)
 }
 
-// WriteGCSnapshot uploads a copy of the state.Tier of all partitions.
-func (w *Writer) WriteGCSnapshot(ctx context.Context) (state.GCSnapshot, error) {
-	var all []state.Partition
+// WriteGCSnapshot uploads a copy of the tierstate.Tier of all partitions.
+func (w *Writer) WriteGCSnapshot(ctx context.Context) (tierstate.GCSnapshot, error) {
+	var all []topicstate.Partition
 	for p := range w.View.Partitions() {
 		if p.Tier != nil {
 			all = append(all, *p)
 		}
 	}
 
-	snapshot := state.GCSnapshot{Index: w.View.Applied(), TimeMs: w.NowMs}
+	snapshot := tierstate.GCSnapshot{Index: w.View.Applied(), TimeMs: w.NowMs}
 	rand.Read(snapshot.Key[:])
 	err := w.put(ctx, "tier.mark", 0, &snapshot.Key, func(o *object) error {
 		snapshot.Location = o.add(codec.AppendFields(format.Tier.AppendHeader(nil, o.version), func(f *codec.Fields) {
@@ -396,7 +400,8 @@ func (w *Writer) WriteGCSnapshot(ctx context.Context) (state.GCSnapshot, error) 
 }
 
 // ReadGCSnapshot returns the partitions in a GC snapshot, ordered by ID. Only their fields ID, Low and Tier are set.
-func (s *Store) ReadGCSnapshot(ctx context.Context, snapshot *state.GCSnapshot) (all []state.Partition, _ error) {
+func (s *Store) ReadGCSnapshot(ctx context.Context, snapshot *tierstate.GCSnapshot) (all []topicstate.Partition,
+	_ error) {
 	content, err := s.part(ctx, 0, &snapshot.Key, snapshot.Location)
 	if err != nil {
 		return nil, err

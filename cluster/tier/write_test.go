@@ -14,6 +14,9 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -75,21 +78,21 @@ type writerModel struct {
 	*rand.Rand
 	t       *testing.T
 	bucket  *objectMap
-	p       state.Partition
+	p       topicstate.Partition
 	records []modelRecord // by offset
 	batches [][]byte
-	ends    []topic.Offset   // of the batches
-	links   int              // that the state keeps
-	written []state.TierLink // all objects that were appended
+	ends    []topic.Offset       // of the batches
+	links   int                  // that the state keeps
+	written []tierstate.TierLink // all objects that were appended
 }
 
 func newWriterModel(t *testing.T, seed uint64) *writerModel {
-	machine := state.New(state.Limits{})
+	machine := state.New(apply.Limits{})
 	entry := state.AppendCommand(state.AppendEntryHeader(nil, 1),
 		state.Encode(&state.Init{ClusterID: strings.Repeat("C", 26), Version: format.Latest}))
 	m := &writerModel{Rand: rand.New(rand.NewPCG(seed, 0)), t: t, bucket: &objectMap{objects: map[string][]byte{}},
-		p: state.Partition{ID: 7}, links: state.TierLinksMax}
-	m.check(machine.Apply(1, entry, new(state.Effects)))
+		p: topicstate.Partition{ID: 7}, links: tierstate.TierLinksMax}
+	m.check(machine.Apply(1, entry, new(apply.Effects)))
 	m.Writer = &tier.Writer{View: machine.View(), NowMs: 1_800_000_000_000}
 	m.forget()
 	return m
@@ -177,7 +180,7 @@ func (m *writerModel) offload(size int) {
 }
 
 // commit applies a change as the state machine does.
-func (m *writerModel) commit(c *state.TierChange) {
+func (m *writerModel) commit(c *tierstate.TierChange) {
 	m.p.Tier = c.Changed(m.p.Tier).Trimmed(m.p.Low).Thinned(m.links)
 }
 
@@ -197,7 +200,7 @@ func (m *writerModel) trim(low topic.Offset) {
 
 // needed returns the objects that the links lead to.
 func (m *writerModel) needed() map[string][]byte {
-	needed := map[state.TierObject]bool{}
+	needed := map[tierstate.TierObject]bool{}
 	m.check(m.Store.Objects(m.t.Context(), &m.p, needed))
 
 	objects := map[string][]byte{}
@@ -383,7 +386,7 @@ func TestManyObjectsTakeFewRequestsAndSmallTables(t *testing.T) {
 	suite.Need(t, suite.Check)
 	objects := suite.Pick(1_000, 1_000, 37_000)
 
-	for links, requestsMax := range map[int]int{state.TierLinksMax: 6, state.TierLinksMin: 16} {
+	for links, requestsMax := range map[int]int{tierstate.TierLinksMax: 6, tierstate.TierLinksMin: 16} {
 		m := newWriterModel(t, 1)
 		m.links = links
 		for range objects {

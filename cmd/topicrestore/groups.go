@@ -10,6 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -38,7 +40,7 @@ func (r *restore) prunedGroups() (names []topic.Name) {
 
 // exportedTopic returns the topic whose positions are staged. It is no queue if workers had left it, because people
 // take a queue from its groups just before they remove it. Their jobs would have no attachment to keep them.
-func (r *restore) exportedTopic() *state.Topic {
+func (r *restore) exportedTopic() *topicstate.Topic {
 	t := *r.source.Topic
 	t.Spec.Queue = t.Spec.Queue && !r.workersHadLeft()
 
@@ -86,9 +88,9 @@ func (r *restore) resumingGroups(placed []string) (names []string) {
 
 // removedDeadLetterTopics returns the last state of each dead-letter topic that was removed before its queue. Only that
 // state says which jobs were still dead.
-func (r *restore) removedDeadLetterTopics(ctx context.Context) (map[topic.Name]*state.View, error) {
+func (r *restore) removedDeadLetterTopics(ctx context.Context) (map[topic.Name]*groupstate.GroupView, error) {
 	source := r.source
-	views := map[topic.Name]*state.View{}
+	views := map[topic.Name]*groupstate.GroupView{}
 
 	for g := range source.View.Groups("") {
 		name := g.Spec.DeadLetterTopic()
@@ -109,7 +111,7 @@ func (r *restore) removedDeadLetterTopics(ctx context.Context) (map[topic.Name]*
 }
 
 // lastStateWith returns the last state before the source in which a topic existed, or nil if the archive has none.
-func (r *restore) lastStateWith(ctx context.Context, name topic.Name) (*state.View, error) {
+func (r *restore) lastStateWith(ctx context.Context, name topic.Name) (*groupstate.GroupView, error) {
 	catalog, err := r.Archive(ctx)
 	if err != nil {
 		return nil, err
@@ -134,7 +136,7 @@ func (r *restore) lastStateWith(ctx context.Context, name topic.Name) (*state.Vi
 		if err != nil {
 			return nil, err
 		}
-		return before.View, nil
+		return &before.View.GroupView, nil
 	}
 
 	return nil, nil
@@ -167,14 +169,14 @@ func (r *restore) warnOfRemovedGroups() {
 }
 
 // warnOfPlacedGroup says what a native group lacks, although it gets its positions back.
-func (r *restore) warnOfPlacedGroup(ctx context.Context, former *state.Group) {
+func (r *restore) warnOfPlacedGroup(ctx context.Context, former *groupstate.Group) {
 	// Other errors, such as a missing right, cost only a warning.
 	now, err := r.client.Groups().Get(ctx, string(former.Name))
 	isRevived := errors.Is(err, client.ErrNotFound)
 	isNew := err == nil && now.Created.UnixMilli() != former.CreatedMs
 
 	hasOtherTopics := false
-	r.source.View.TopicsOf(&former.Spec, func(t *state.Topic) bool {
+	r.source.View.TopicsOf(&former.Spec, func(t *topicstate.Topic) bool {
 		hasOtherTopics = t.Name != r.source.Topic.Name
 		return !hasOtherTopics
 	})

@@ -41,7 +41,7 @@ var layers = [][]string{
 
 	// Formats and identity.
 	{"protocol/topic", "internal/codec", "storage/bucket", "identity/renewalchain"},
-	{"protocol/batch", "protocol/topicregex"},
+	{"protocol/batch", "protocol/topicregex", "cluster/internal/checkpoint"},
 	{"protocol/recordjson"},
 	{"protocol", "identity", "protocol/snapshot"},
 	{"identity/renew", "identity/tlsmetrics", "broker/kafkaprobe", "cmd/internal/tlstrace", "storage/plan",

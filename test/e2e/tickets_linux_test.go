@@ -20,6 +20,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -209,7 +210,7 @@ func (n *threeNodes) ticketSecrets(backup, node string) (secrets []identity.Tick
 
 	var m *state.Machine
 	if _, err = storage.VerifySnapshot(n.t.Context(), r, func(chunks iter.Seq2[[]byte, error]) (err error) {
-		m, err = state.Restore(state.Limits{}, chunks)
+		m, err = state.Restore(apply.Limits{}, chunks)
 		return err
 	}); err != nil {
 		n.t.Fatal(err)

@@ -23,6 +23,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/buckettest"
@@ -108,11 +109,11 @@ func (s *site) restore() (*site, report) {
 
 // digestAt returns the digest of a dead node's state at an entry. It uses only that node's folder.
 func (s *site) digestAt(id string, index uint64) string {
-	dir, m := s.File("data-"+id), state.New(state.Limits{})
+	dir, m := s.File("data-"+id), state.New(apply.Limits{})
 	head, sealed, err := storage.ReadHead(dir+"/storage", nil)
 	must(s.t, err)
 	if sealed {
-		m, err = state.Restore(state.Limits{}, storage.ReadCheckpoint(dir+"/storage", nil))
+		m, err = state.Restore(apply.Limits{}, storage.ReadCheckpoint(dir+"/storage", nil))
 		must(s.t, err)
 	}
 	if head.Point.Index > index {
@@ -127,7 +128,7 @@ func (s *site) digestAt(id string, index uint64) string {
 		var l raft.Log
 		must(s.t, log.GetLog(i, &l))
 		if l.Type == raft.LogCommand {
-			must(s.t, m.Apply(i, l.Data, &state.Effects{}))
+			must(s.t, m.Apply(i, l.Data, &apply.Effects{}))
 		}
 	}
 	return fmt.Sprintf("%x", m.Digest())

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -81,7 +81,7 @@ func (n *node) read(id topic.PartitionID, p *modelPart) error {
 }
 
 // find looks a record up, in the newest segment that has it.
-func (n *node) find(id topic.PartitionID, offset topic.Offset) *state.Append {
+func (n *node) find(id topic.PartitionID, offset topic.Offset) *topicstate.Append {
 	for _, s := range slices.Backward(n.segments()) {
 		e := s.extents[id]
 		if e == nil || offset < e.base || offset >= e.next {

@@ -5,6 +5,9 @@ import (
 	"math/rand/v2"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -13,7 +16,7 @@ import (
 type command struct {
 	what    string
 	bytes   []byte
-	publish *state.Publish
+	publish *producerstate.Publish
 	trim    *state.Trim
 	deletes []topic.PartitionID
 }
@@ -30,7 +33,7 @@ func (m *model) draw(r *rand.Rand) command {
 	view := m.truth.View()
 	switch n := r.IntN(100); {
 	case n < 4 || view.TopicCount() == 0:
-		c := state.CreateTopic{Name: topicName(r.IntN(topics)), Spec: state.Spec{Partitions: 1 + uint32(r.IntN(3))},
+		c := state.CreateTopic{Name: topicName(r.IntN(topics)), Spec: protocol.TopicSpec{Partitions: 1 + uint32(r.IntN(3))},
 			IfNotExists: true, By: "sim"}
 		return command{what: "create " + string(c.Name), bytes: state.Encode(&c)}
 	case n < 5:
@@ -70,7 +73,7 @@ func (m *model) drawTrim(r *rand.Rand) command {
 	var t state.Trim
 	for range 1 + r.IntN(3) {
 		id := m.somePart(r)
-		rotation := state.LowOffset{Partition: id}
+		rotation := topicstate.LowOffset{Partition: id}
 		if p := m.parts[id]; p != nil && p.next > 0 {
 			rotation.Low = topic.Offset(r.Int64N(int64(p.next) + 2))
 		}
@@ -105,8 +108,8 @@ func (m *model) drawPublish(r *rand.Rand) command {
 				0)})
 	}
 
-	p := state.Publish{Producer: [16]byte{producer}, Principal: "spiffe://td/client/sim",
-		Batches: []state.PublishBatch{{Partition: id, Sequence: sequence, Info: batch.Info{Count: uint32(count)},
+	p := producerstate.Publish{Producer: [16]byte{producer}, Principal: "spiffe://td/client/sim",
+		Batches: []producerstate.PublishBatch{{Partition: id, Sequence: sequence, Info: batch.Info{Count: uint32(count)},
 			Records: records}}}
 	return command{what: fmt.Sprintf("publish %d+%d to %d by %d", sequence, count, id, producer),
 		bytes: state.AppendPublish(nil, &p), publish: &p}

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/segmentstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -88,7 +89,7 @@ func (w *world) proposeMerge() error {
 	}
 
 	return w.commit(command{what: fmt.Sprintf("merge %v into %v", m.Inputs, m.Output),
-		bytes: state.Encode((*state.Merge)(m))})
+		bytes: state.Encode((*segmentstate.Merge)(m))})
 }
 
 // compactionStep continues the running deletion, merge or repair, or starts one.

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -37,10 +37,10 @@ func newSegment(c plan.ID) *segment {
 type extent struct {
 	base, next topic.Offset
 	bytes      uint64
-	batches    []state.Append
+	batches    []topicstate.Append
 }
 
-func (s *segment) add(a *state.Append) {
+func (s *segment) add(a *topicstate.Append) {
 	e := s.extents[a.Partition]
 	if e == nil {
 		e = &extent{base: a.Base}

@@ -5,6 +5,9 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -13,7 +16,7 @@ import (
 type model struct {
 	truth    *state.Machine      // has applied every entry once, and was never restored
 	digests  map[uint64][32]byte // of the state after each rotation
-	effects  state.Effects
+	effects  apply.Effects
 	parts    map[topic.PartitionID]*modelPart
 	sent     map[sender][]sentBatch // what each producer was told, in order
 	contents map[plan.ID]string     // of each segment, on any node
@@ -22,7 +25,7 @@ type model struct {
 type modelPart struct {
 	low, next topic.Offset
 	gone      bool
-	batches   []state.Append
+	batches   []topicstate.Append
 }
 
 type sender struct {
@@ -37,7 +40,7 @@ type sentBatch struct {
 }
 
 func newModel() *model {
-	return &model{truth: state.New(state.Limits{}), digests: map[uint64][32]byte{},
+	return &model{truth: state.New(apply.Limits{}), digests: map[uint64][32]byte{},
 		parts: map[topic.PartitionID]*modelPart{}, sent: map[sender][]sentBatch{}, contents: map[plan.ID]string{}}
 }
 
@@ -70,7 +73,7 @@ func (m *model) apply(e *entry, cmds []command) error {
 }
 
 // command compares an answer with the rules.
-func (m *model) command(c *command, r *state.Result) error {
+func (m *model) command(c *command, r *apply.Result) error {
 	switch {
 	case c.publish != nil:
 		return m.publish(c.publish, r)
@@ -96,11 +99,11 @@ func (m *model) command(c *command, r *state.Result) error {
 
 // publish is the dedupe window: the next sequence is appended, one of the last 64 batches is a repeat, anything else
 // is refused.
-func (m *model) publish(cmd *state.Publish, r *state.Result) error {
+func (m *model) publish(cmd *producerstate.Publish, r *apply.Result) error {
 	c := &cmd.Batches[0]
 	p := m.parts[c.Partition]
 	key := sender{cmd.Producer[0], c.Partition}
-	want := state.Result{Status: state.StatusSequence}
+	want := apply.Result{Status: apply.StatusSequence}
 	past := m.sent[key]
 	next := uint64(0)
 	if n := len(past); n > 0 {
@@ -109,16 +112,16 @@ func (m *model) publish(cmd *state.Publish, r *state.Result) error {
 
 	switch {
 	case p == nil || p.gone:
-		want.Status = state.StatusNotFound
+		want.Status = apply.StatusNotFound
 	case c.Sequence == next:
-		want.Status = state.StatusOK
+		want.Status = apply.StatusOK
 		want.Offset = p.next
 		m.sent[key] = append(past, sentBatch{c.Sequence, c.Info.Count, p.next})
 		p.next += topic.Offset(c.Info.Count)
 	default:
-		for _, s := range past[max(0, len(past)-state.WindowBatches):] {
+		for _, s := range past[max(0, len(past)-producerstate.WindowBatches):] {
 			if s.sequence == c.Sequence && s.count == c.Info.Count {
-				want.Status = state.StatusDuplicate
+				want.Status = apply.StatusDuplicate
 				want.Offset = s.offset
 			}
 		}

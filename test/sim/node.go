@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -78,13 +79,13 @@ func (n *node) apply(e *entry) error {
 		return nil
 	}
 
-	var effects state.Effects
+	var effects apply.Effects
 	if err := n.machine.Apply(e.index, e.data, &effects); err != nil {
 		return err
 	}
 
 	for _, r := range effects.Results {
-		if r.Status == state.StatusDuplicate {
+		if r.Status == apply.StatusDuplicate {
 			n.stats["repeats"]++
 		}
 	}

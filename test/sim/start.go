@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
@@ -100,7 +101,7 @@ func (n *node) fit() error {
 
 // restore takes the state from the newest sealed segment, and begins a new one after it.
 func (n *node) restore() error {
-	n.machine = state.New(state.Limits{})
+	n.machine = state.New(apply.Limits{})
 	number := uint64(1)
 	from := uint64(1)
 	if head := n.head(); head.point > 0 {
@@ -108,7 +109,7 @@ func (n *node) restore() error {
 			return fmt.Errorf("segment %v, the newest, has no checkpoint", head.id)
 		}
 
-		m, err := state.Restore(state.Limits{}, func(yield func([]byte, error) bool) {
+		m, err := state.Restore(apply.Limits{}, func(yield func([]byte, error) bool) {
 			for _, c := range head.chunks {
 				if !yield(c, nil) {
 					return

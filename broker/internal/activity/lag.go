@@ -5,6 +5,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -69,8 +71,8 @@ func (m *LagMeter) LagsOf(groups []group.Any) []Lag {
 }
 
 // Lag returns the lag of a native group.
-func (m *LagMeter) Lag(g *state.Group) (lag Lag) {
-	m.View.TopicsWithin(&g.Spec, &m.Steps, func(t *state.Topic) bool {
+func (m *LagMeter) Lag(g *groupstate.Group) (lag Lag) {
+	m.View.TopicsWithin(&g.Spec, &m.Steps, func(t *topicstate.Topic) bool {
 		if !m.Include(t.Name) {
 			lag.Excluded = true
 			return true
@@ -92,7 +94,7 @@ func (m *LagMeter) Lag(g *state.Group) (lag Lag) {
 }
 
 // KafkaLag is Lag for a Kafka group. Outside its queues, only partitions with a committed offset count.
-func (m *LagMeter) KafkaLag(g *state.KafkaGroup) (lag Lag) {
+func (m *LagMeter) KafkaLag(g *groupstate.KafkaGroup) (lag Lag) {
 	for o := range m.View.KafkaPositions(g) {
 		m.Steps--
 		if m.Steps <= 0 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -54,7 +55,7 @@ func (s *Sampler) Run(ctx context.Context, view func() *state.View, log *tier.Lo
 	before, since := view(), time.Now()
 
 	// Discard the bytes counted so far. They come from replaying the raft log, and are not traffic.
-	before.Topics("", func(t *state.Topic) bool {
+	before.Topics("", func(t *topicstate.Topic) bool {
 		appended(log, t)
 		return true
 	})
@@ -102,7 +103,7 @@ func (s *Sampler) sample(log *tier.Log, groups *group.Coordinators, before, afte
 
 func rates(log *tier.Log, before, after *state.View, seconds float64) map[topic.Name]float64 {
 	rates := map[topic.Name]float64{}
-	after.Topics("", func(t *state.Topic) bool {
+	after.Topics("", func(t *topicstate.Topic) bool {
 		// The records of a topic that has just been restored are not traffic, so discard their bytes.
 		if after.Import(t.Name) != nil && before.FutureIncarnation(t.Incarnation) {
 			appended(log, t)
@@ -120,7 +121,7 @@ func rates(log *tier.Log, before, after *state.View, seconds float64) map[topic.
 }
 
 // appended returns the bytes that a topic has got since the last call.
-func appended(log *tier.Log, t *state.Topic) (bytes uint64) {
+func appended(log *tier.Log, t *topicstate.Topic) (bytes uint64) {
 	for _, id := range t.Partitions {
 		bytes += log.DrainAppended(id)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -30,7 +31,7 @@ type Error struct {
 	incident string
 	part     uint32
 	next     int64
-	status   state.Status // set only by FromResult
+	status   apply.Status // set only by FromResult
 	refused  []protocol.RefusedRecords
 }
 
@@ -53,7 +54,7 @@ func (fail *Error) Outcome() protocol.Outcome { return fail.outcome }
 func (fail *Error) Text() string              { return fail.text }
 func (fail *Error) Limit() string             { return fail.limit }
 func (fail *Error) Decision() policy.Decision { return fail.decision }
-func (fail *Error) Status() state.Status      { return fail.status }
+func (fail *Error) Status() apply.Status      { return fail.status }
 
 // WithOutcome says whether the request took effect.
 func (fail *Error) WithOutcome(outcome protocol.Outcome) *Error {
@@ -197,24 +198,24 @@ func fromOutcome(e *cluster.OutcomeError) *Error {
 }
 
 // statusCodes maps the results of the state machine to error codes.
-var statusCodes = map[state.Status]protocol.Code{
-	state.StatusNotFound:  protocol.CodeNotFound,
-	state.StatusExists:    protocol.CodeExists,
-	state.StatusRecreated: protocol.CodeRecreated,
-	state.StatusSequence:  protocol.CodeSequence,
-	state.StatusFenced:    protocol.CodeFenced,
-	state.StatusConflict:  protocol.CodeConflict,
-	state.StatusLimit:     protocol.CodeLimit,
-	state.StatusInvalid:   protocol.CodeInvalid,
-	state.StatusDenied:    protocol.CodeDenied,
-	state.StatusRevoked:   protocol.CodeRevoked,
+var statusCodes = map[apply.Status]protocol.Code{
+	apply.StatusNotFound:  protocol.CodeNotFound,
+	apply.StatusExists:    protocol.CodeExists,
+	apply.StatusRecreated: protocol.CodeRecreated,
+	apply.StatusSequence:  protocol.CodeSequence,
+	apply.StatusFenced:    protocol.CodeFenced,
+	apply.StatusConflict:  protocol.CodeConflict,
+	apply.StatusLimit:     protocol.CodeLimit,
+	apply.StatusInvalid:   protocol.CodeInvalid,
+	apply.StatusDenied:    protocol.CodeDenied,
+	apply.StatusRevoked:   protocol.CodeRevoked,
 
-	state.StatusNoProducer:    protocol.CodeFenced,
-	state.StatusNoTransaction: protocol.CodeFenced,
+	apply.StatusNoProducer:    protocol.CodeFenced,
+	apply.StatusNoTransaction: protocol.CodeFenced,
 }
 
 // FromResult returns the error in a command's result, or nil if the command took effect.
-func FromResult(r *state.Result) *Error {
+func FromResult(r *apply.Result) *Error {
 	if r.Status.Done() {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -69,7 +70,7 @@ type Authority struct {
 
 	syncing     sync.Mutex                  // One Sync at a time.
 	revocations atomic.Pointer[revocations] // Written under syncing. The list that identity has; nil at first.
-	document    state.PolicyDoc             // Guarded by syncing. The source of the policy in force.
+	document    policystate.PolicyDoc       // Guarded by syncing. The source of the policy in force.
 	synced      *state.View                 // Guarded by syncing. The view of the last Sync.
 	disk        onDisk                      // Guarded by syncing.
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -25,7 +26,7 @@ type Change struct {
 
 // SparesGroup reports whether the change leaves a native group as it is.
 func (c *Change) SparesGroup(name topic.Name) bool {
-	return !c.All && c.After.HasSameGroup(c.Before, name)
+	return !c.All && c.After.HasSameGroup(&c.Before.GroupView, name)
 }
 
 // SkipTopics is for somebody who follows the topics that match some patterns, and has seen them up to a
@@ -37,7 +38,7 @@ func (c *Change) SkipTopics(generation *atomic.Uint64, patterns int, matches fun
 	}
 
 	changes, known := c.After.TopicsChangedSince(c.Before.Generation())
-	concerns := func(change state.TopicChange) bool { return change.Name != "" && matches(change.Name) }
+	concerns := func(change topicstate.TopicChange) bool { return change.Name != "" && matches(change.Name) }
 	if !known || len(changes)*patterns > matchesMax || slices.ContainsFunc(changes, concerns) {
 		return false
 	}

@@ -7,7 +7,8 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -79,7 +80,7 @@ func (a *Authority) CredentialOf(who identity.Principal, presented []*x509.Certi
 }
 
 // RecordedCredential returns the credential of a certificate in the state, with those of its CAs that this node knows.
-func (a *Authority) RecordedCredential(c *state.Certificate) Credential {
+func (a *Authority) RecordedCredential(c *certstate.Certificate) Credential {
 	leaf := identity.Link{SerialKey: identity.SerialKey{Issuer: c.Issuer, Serial: c.Serial}}
 	key, _ := hex.DecodeString(c.SPKI) // A node has encoded it.
 	copy(leaf.SPKI[:], key)
@@ -94,8 +95,8 @@ func (a *Authority) RecordedCredential(c *state.Certificate) Credential {
 const exchangedPrefix = "oidc "
 
 // TransactionOwner returns what a transaction stores of its producer's certificate, for RecordedCredential.
-func TransactionOwner(p *identity.Peer) state.Certificate {
-	owner := state.Certificate{Principal: string(p.Principal), Serial: p.Serial, Issuer: p.Issuer,
+func TransactionOwner(p *identity.Peer) certstate.Certificate {
+	owner := certstate.Certificate{Principal: string(p.Principal), Serial: p.Serial, Issuer: p.Issuer,
 		SPKI: hex.EncodeToString(p.SPKI[:])}
 	if identity.ExchangeMark(p.Leaf) != "" {
 		owner.Digest = exchangedPrefix + codec.CutText(identity.ExchangeTenant(p.Leaf), tenantBytesMax)
@@ -103,9 +104,10 @@ func TransactionOwner(p *identity.Peer) state.Certificate {
 	return owner
 }
 
-// Limits of an encoded credential, which keep it below state.CredentialBytesMax. No revocation has longer texts.
+// Limits of an encoded credential, which keep it below schedulestate.CredentialBytesMax. No revocation has longer
+// texts.
 const (
-	linksMax        = 1 + state.TokenCAsMax
+	linksMax        = 1 + certstate.TokenCAsMax
 	issuerBytesMax  = 4096
 	serialDigitsMax = 64
 	tenantBytesMax  = 48
@@ -132,7 +134,7 @@ func (c Credential) Encode() []byte {
 
 // ScheduledCredential returns the credential of a scheduled record, whose stored batch has the given key hash. A record
 // that was scheduled below cluster version 4 has only that hash and its publisher.
-func ScheduledCredential(r *state.Scheduled, spki [32]byte) (Credential, error) {
+func ScheduledCredential(r *schedulestate.Scheduled, spki [32]byte) (Credential, error) {
 	c := Credential{Principal: r.By}
 	encoded := r.Credential()
 	if encoded == "" {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -106,7 +107,7 @@ func (a *Authority) syncRevocations(view *state.View) {
 // CutsOff reports whether a revocation would end the connection of a client. If client is nil, it reports whether the
 // revocation would end the links of this node.
 func (a *Authority) CutsOff(m *protocol.PeerSeen, client *identity.Peer) bool {
-	entry, err := state.RevocationOf(&m.Entry)
+	entry, err := certstate.RevocationOf(&m.Entry)
 	if err != nil {
 		return false
 	}
@@ -122,17 +123,17 @@ func (a *Authority) CutsOff(m *protocol.PeerSeen, client *identity.Peer) bool {
 
 // revocations is one revocation list in the forms of both packages.
 type revocations struct {
-	entries state.RevocationList
+	entries certstate.RevocationList
 	list    identity.Revocations
 }
 
 // RevocationsOf converts a list that is not in force.
-func RevocationsOf(entries state.RevocationList) identity.Revocations {
+func RevocationsOf(entries certstate.RevocationList) identity.Revocations {
 	return new(Authority).revocationsOf(entries)
 }
 
 // revocationsOf converts a list. It starts from the one in force, so that it costs only by their difference.
-func (a *Authority) revocationsOf(entries state.RevocationList) identity.Revocations {
+func (a *Authority) revocationsOf(entries certstate.RevocationList) identity.Revocations {
 	inForce := cmp.Or(a.revocations.Load(), &revocations{})
 	list := inForce.list.Clone()
 

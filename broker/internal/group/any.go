@@ -1,14 +1,14 @@
 package group
 
 import (
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Any is a native group or a Kafka group. One of the fields is nil.
 type Any struct {
-	Native *state.Group
-	Kafka  *state.KafkaGroup
+	Native *groupstate.Group
+	Kafka  *groupstate.KafkaGroup
 }
 
 // Name returns the name of the group.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -57,13 +58,13 @@ func (c *coordinator) awaitClaimsLocked(now time.Time, view *state.View) time.Ti
 }
 
 // mayOvertake reports whether a group may lease new records while it is unknown who has the older ones.
-func mayOvertake(spec *state.GroupSpec) bool {
+func mayOvertake(spec *protocol.GroupSpec) bool {
 	return spec.Order != protocol.OrderKey && spec.MaxInFlight == 0
 }
 
 // mayInherit reports whether a member may have a record from an earlier leader. Leases are not replicated, so this
 // leader must take the member's word for these (docs/internals/groups.md).
-func (c *coordinator) mayInherit(now time.Time, g *state.Group, r lease.Record, attempt uint64) bool {
+func (c *coordinator) mayInherit(now time.Time, g *groupstate.Group, r lease.Record, attempt uint64) bool {
 	start := c.all.termStart.Load()
 	if start == nil || g.Paused && !now.Before(c.claimsUntil) {
 		return false

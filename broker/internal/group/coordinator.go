@@ -9,6 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/offsetmap"
@@ -23,7 +25,7 @@ type coordinator struct {
 	options     *Options
 	all         *Coordinators
 	name        topic.Name
-	id          state.GroupID
+	id          topic.GroupID
 	resets      uint64        // how often the group had been reset when this coordinator was created
 	claimsUntil time.Time     // until then, members may bring records from an earlier leader
 	term        uint64        // the term of this node as the leader
@@ -70,12 +72,12 @@ var errNotCoordinator = apierror.Rejected(protocol.CodeNotLeader,
 var ErrReset = apierror.New(protocol.CodeNotLeader, "the group was reset; register again")
 
 // group returns the current state of the group, or why it can have no coordinator here.
-func (c *coordinator) group(view *state.View) (*state.Group, *apierror.Error) {
+func (c *coordinator) group(view *state.View) (*groupstate.Group, *apierror.Error) {
 	return Current(view, c.name, c.id, c.resets)
 }
 
 // Current returns a group, unless it was deleted or reset since it had this ID and number of resets.
-func Current(view *state.View, name topic.Name, id state.GroupID, resets uint64) (*state.Group, *apierror.Error) {
+func Current(view *state.View, name topic.Name, id topic.GroupID, resets uint64) (*groupstate.Group, *apierror.Error) {
 	g, ok := view.Group(name)
 	switch {
 	case !ok || g.ID != id:
@@ -186,7 +188,7 @@ func (c *coordinator) join(m *member, records []protocol.HeldRecord) *apierror.E
 	return nil
 }
 
-func (c *coordinator) configureLocked(g *state.Group) {
+func (c *coordinator) configureLocked(g *groupstate.Group) {
 	c.ackWait = g.Spec.AckWait
 	c.table.Configure(settingsOf(g))
 	c.table.MaxDeliver = g.Spec.MaxDeliver
@@ -476,13 +478,13 @@ func earlier(a, b time.Time) time.Time {
 	return a
 }
 
-func settingsOf(g *state.Group) (ackWait time.Duration, maxInFlight int) {
+func settingsOf(g *groupstate.Group) (ackWait time.Duration, maxInFlight int) {
 	return g.Spec.AckWait, int(min(g.Spec.MaxInFlight, 1<<30))
 }
 
 // Partitions lists the partitions that a group consumes.
-func Partitions(view *state.View, g *state.Group) (ids []topic.PartitionID) {
-	view.TopicsOf(&g.Spec, func(t *state.Topic) bool {
+func Partitions(view *state.View, g *groupstate.Group) (ids []topic.PartitionID) {
+	view.TopicsOf(&g.Spec, func(t *topicstate.Topic) bool {
 		ids = append(ids, t.Partitions...)
 		return true
 	})
@@ -492,7 +494,7 @@ func Partitions(view *state.View, g *state.Group) (ids []topic.PartitionID) {
 // source lets the table read the group's cursors from a view. For the table, a partition ends before its first open
 // transaction.
 func (c *coordinator) source(view *state.View) lease.Source {
-	return func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) {
+	return func(id topic.PartitionID) (*groupstate.Cursor, topic.Offset, bool) {
 		cursor, ok := view.Cursor(c.id, id)
 		if !ok {
 			return nil, 0, false

@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -66,7 +66,7 @@ type Coordinators struct {
 	mu      sync.Mutex
 	closed  bool                           // Guarded by mu.
 	term    uint64                         // Guarded by mu. It is 0 while this node does not lead.
-	byGroup map[state.GroupID]*coordinator // Guarded by mu.
+	byGroup map[topic.GroupID]*coordinator // Guarded by mu.
 	reached chan struct{}                  // Guarded by mu. Closed and replaced by onConnected.
 }
 
@@ -159,7 +159,7 @@ func (c *Coordinators) endAllLocked(why *apierror.Error) {
 	for _, coord := range c.byGroup {
 		coord.close(why)
 	}
-	c.term, c.byGroup = 0, map[state.GroupID]*coordinator{}
+	c.term, c.byGroup = 0, map[topic.GroupID]*coordinator{}
 }
 
 // Close ends all coordinators and waits for their loops.
@@ -213,7 +213,7 @@ func (c *Coordinators) Count() int {
 
 // Register registers a member with the coordinator of its group, here or on the leader. held are the records that it
 // already holds. It returns nil if the coordinator cannot be reached yet: try again after RetryDelay.
-func (c *Coordinators) Register(g *state.Group, m *Member, held []protocol.HeldRecord) Registration {
+func (c *Coordinators) Register(g *groupstate.Group, m *Member, held []protocol.HeldRecord) Registration {
 	if c.options.Replica.IsLeader() {
 		if coord := c.coordinatorOf(g); coord != nil {
 			r := &member{Member: *m, coordinator: coord, node: c.options.NodeID}
@@ -237,7 +237,7 @@ func (c *Coordinators) Register(g *state.Group, m *Member, held []protocol.HeldR
 
 // coordinatorOf returns the coordinator of a group and creates it if necessary. It is nil if this node is not the
 // leader, or if the group was reset after the caller had read g.
-func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
+func (c *Coordinators) coordinatorOf(g *groupstate.Group) *coordinator {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -267,7 +267,7 @@ func (c *Coordinators) coordinatorOf(g *state.Group) *coordinator {
 	return coord
 }
 
-func (c *Coordinators) newTable(g *state.Group) *lease.Table {
+func (c *Coordinators) newTable(g *groupstate.Group) *lease.Table {
 	t := lease.New(settingsOf(g))
 	if needsLookahead(&g.Spec) {
 		t = lease.NewScanning(settingsOf(g))

@@ -2,6 +2,7 @@ package group
 
 import (
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -24,7 +25,7 @@ type DeadViewer struct {
 //
 // Other groups may share the dead-letter topic, so it counts at most as many dead letters as the group has written and
 // not settled.
-func CountDead(view *state.View, g *state.Group, viewer DeadViewer) DeadCount {
+func CountDead(view *state.View, g *groupstate.Group, viewer DeadViewer) DeadCount {
 	deadLetterTopic := g.Spec.DeadLetterTopic()
 
 	var parked, copied, hiddenParked, hiddenCopied, written uint64
@@ -62,7 +63,7 @@ func CountDead(view *state.View, g *state.Group, viewer DeadViewer) DeadCount {
 }
 
 // unsettledDeadLetters returns how many are left, at most, of a number of dead letters that a group has written.
-func unsettledDeadLetters(view *state.View, g *state.Group, written uint64) uint64 {
+func unsettledDeadLetters(view *state.View, g *groupstate.Group, written uint64) uint64 {
 	t, ok := view.Topic(g.Spec.DeadLetterTopic())
 	if !ok || written == 0 {
 		return 0

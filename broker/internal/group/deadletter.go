@@ -11,6 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -31,7 +33,7 @@ const deadLetterReadBytes = 16 << 20
 type deadLetterRequest struct {
 	by      identity.Principal
 	spki    [32]byte
-	items   []state.Settlement // the settlements that are not proposed yet
+	items   []groupstate.Settlement // the settlements that are not proposed yet
 	began   time.Time
 	answers *pendingProposals
 }
@@ -40,17 +42,17 @@ type deadLetterRequest struct {
 type deadLetterWriter struct {
 	options *Options
 	view    *state.View
-	group   *state.Group
+	group   *groupstate.Group
 	records RecordReader
 
 	// target is the dead-letter topic. It is nil if the topic is missing or compacted, or if the group may not publish
 	// there. Dead records are then parked.
-	target *state.Topic
+	target *topicstate.Topic
 }
 
 // needsDeadLetters reports whether records must be copied for some of the items.
-func (c *coordinator) needsDeadLetters(items []state.Settlement) bool {
-	if !slices.ContainsFunc(items, func(s state.Settlement) bool { return s.Op == state.SettleDead }) {
+func (c *coordinator) needsDeadLetters(items []groupstate.Settlement) bool {
+	if !slices.ContainsFunc(items, func(s groupstate.Settlement) bool { return s.Op == groupstate.SettleDead }) {
 		return false
 	}
 	g, fail := c.group(c.options.Replica.View())
@@ -75,7 +77,7 @@ func (c *coordinator) newDeadLetterWriter() (*deadLetterWriter, *apierror.Error)
 }
 
 // deadLetterTarget returns the dead-letter topic of a group. If the group cannot write to it, it says why instead.
-func deadLetterTarget(view *state.View, p *policy.Policy, g *state.Group) (_ *state.Topic, cause string) {
+func deadLetterTarget(view *state.View, p *policy.Policy, g *groupstate.Group) (_ *topicstate.Topic, cause string) {
 	t, ok := view.Topic(g.Spec.DeadLetterTopic())
 	if !ok {
 		return nil, fmt.Sprintf("the topic %s does not exist", g.Spec.DeadLetterTopic())
@@ -189,7 +191,7 @@ func (c *coordinator) proposeNextDeadLetters(request *deadLetterRequest) (*tier.
 
 	// The encoded command has its own copy of the records. Only that copy stays reserved until the answer comes.
 	for _, s := range items {
-		if s.Op == state.SettleDead {
+		if s.Op == groupstate.SettleDead {
 			s.DeadLetter.Records = nil
 		}
 	}
@@ -200,17 +202,17 @@ func (c *coordinator) proposeNextDeadLetters(request *deadLetterRequest) (*tier.
 // deadRecords yields the records that the request has still to copy.
 func (r *deadLetterRequest) deadRecords(yield func(topic.PartitionID, topic.Offset) bool) {
 	for i := range r.items {
-		if s := &r.items[i]; s.Op == state.SettleDead && !yield(s.Partition, s.Offset) {
+		if s := &r.items[i]; s.Op == groupstate.SettleDead && !yield(s.Partition, s.Offset) {
 			return
 		}
 	}
 }
 
 // fillFirst fills in the dead letters of as many items as fit into one command. An error is about items[count].
-func (w *deadLetterWriter) fillFirst(items []state.Settlement) (count, copiedBytes int, _ error) {
+func (w *deadLetterWriter) fillFirst(items []groupstate.Settlement) (count, copiedBytes int, _ error) {
 	for count < len(items) && copiedBytes < deadLetterCommandBytes && w.records.bytes < deadLetterReadBytes {
 		item := &items[count]
-		if item.Op == state.SettleDead {
+		if item.Op == groupstate.SettleDead {
 			if err := w.fill(item); err != nil {
 				return count, copiedBytes, err
 			}
@@ -258,7 +260,7 @@ func (p *pendingProposals) finish(fail *apierror.Error, index uint64) {
 // over its storage quota, fill leaves the dead letter without a target and returns nil. That parks the record: it stays
 // in its own topic, and is listed as dead. fill returns an error only if a later try can succeed: when the node is
 // short of resources, or the record must first come from the bucket.
-func (w *deadLetterWriter) fill(s *state.Settlement) error {
+func (w *deadLetterWriter) fill(s *groupstate.Settlement) error {
 	part, ok := w.view.Partition(s.Partition)
 	if w.target == nil || !ok {
 		return nil
@@ -306,7 +308,7 @@ func (w *deadLetterWriter) fill(s *state.Settlement) error {
 }
 
 // partition chooses the partition by key, as clients do. Records without a key keep their order.
-func (w *deadLetterWriter) partition(part *state.Partition, raw []byte) topic.PartitionID {
+func (w *deadLetterWriter) partition(part *topicstate.Partition, raw []byte) topic.PartitionID {
 	var r batch.Record
 	records := batch.Records(raw)
 	n := uint32(len(w.target.Partitions))

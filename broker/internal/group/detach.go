@@ -9,6 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -23,7 +25,9 @@ var errDetachedMax = apierror.Rejected(protocol.CodeLimit,
 	WithLimit("leases_per_identity")
 
 // holderName returns the name under which the table has the detached leases of an identity.
-func holderName(p identity.Principal) lease.Member { return lease.Member(state.HolderOf(string(p))) }
+func holderName(p identity.Principal) lease.Member {
+	return lease.Member(groupstate.HolderOf(string(p)))
+}
 
 // taker is an identity with detached leases.
 type taker struct {
@@ -48,7 +52,7 @@ func (c *coordinator) noteTakerLocked(p identity.Principal, address string) {
 
 // restoreDetached adds the detached leases of earlier leaders to a new coordinator. Their ack wait starts again,
 // because extensions are not replicated.
-func (c *coordinator) restoreDetached(g *state.Group) {
+func (c *coordinator) restoreDetached(g *groupstate.Group) {
 	view := c.options.Replica.View()
 	now := time.Now()
 	for _, id := range Partitions(view, g) {
@@ -61,16 +65,16 @@ func (c *coordinator) restoreDetached(g *state.Group) {
 
 // Detach implements Registration.
 func (m *member) Detach(held []protocol.HeldRecord, done func(int, *apierror.Error)) {
-	coord, holder := m.coordinator, state.HolderOf(string(m.Principal))
+	coord, holder := m.coordinator, groupstate.HolderOf(string(m.Principal))
 	items, fail := m.transfer(held, lease.Member(holder))
 	if len(items) == 0 {
 		done(0, fail)
 		return
 	}
 
-	cmd := state.Encode(&state.DetachLeases{Group: coord.name, ID: coord.id, Resets: coord.resets,
+	cmd := state.Encode(&groupstate.DetachLeases{Group: coord.name, ID: coord.id, Resets: coord.resets,
 		Holder: holder, Items: items})
-	coord.options.Replica.Propose(cmd, func(r state.Result, _ uint64, err error) {
+	coord.options.Replica.Propose(cmd, func(r apply.Result, _ uint64, err error) {
 		count := 0
 		fail := coord.proposalError(&r, err)
 		switch {
@@ -89,7 +93,7 @@ func (m *member) Detach(held []protocol.HeldRecord, done func(int, *apierror.Err
 // transfer moves the member's leases to another name in the table, and returns those that it has moved. It stops at
 // DetachedMax, or at a record that the member no longer holds or may not read. It skips none, because the caller learns
 // only how many leases from the start of the list were moved.
-func (m *member) transfer(held []protocol.HeldRecord, to lease.Member) (items []state.Lease, _ *apierror.Error) {
+func (m *member) transfer(held []protocol.HeldRecord, to lease.Member) (items []groupstate.Lease, _ *apierror.Error) {
 	coord := m.coordinator
 	mayRead := coord.allowedPartitions(m.Principal, coord.options.Replica.View())
 
@@ -113,14 +117,14 @@ func (m *member) transfer(held []protocol.HeldRecord, to lease.Member) (items []
 		if moved := coord.table.Transfer(m.Name, to, r, h.Attempt, len(held) == 1); !moved {
 			break
 		}
-		items = append(items, state.Lease{Partition: r.Partition, Offset: r.Offset, Attempt: h.Attempt})
+		items = append(items, groupstate.Lease{Partition: r.Partition, Offset: r.Offset, Attempt: h.Attempt})
 	}
 
 	return items, nil
 }
 
 // onDetached starts the ack wait of the first count leases. It frees the other records, which no client gets.
-func (c *coordinator) onDetached(items []state.Lease, count int) {
+func (c *coordinator) onDetached(items []groupstate.Lease, count int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

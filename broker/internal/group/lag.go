@@ -8,6 +8,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -47,7 +49,7 @@ type Lag struct {
 	Skippable uint64 // the unreadable offsets before the oldest record, as far as they were read
 
 	Failing    uint64 // how many of the records have failed more than once; at least so many
-	Lost       uint64 // as in state.Cursor; of a Kafka group, the deleted records after its commit
+	Lost       uint64 // as in groupstate.Cursor; of a Kafka group, the deleted records after its commit
 	LostLately uint64 // as in state.View.LostLately; of a Kafka group, the same as Lost
 	Overdue    uint64 // scheduled records that were due and could not be published; at least so many
 
@@ -120,7 +122,7 @@ type Viewer struct {
 func (v *Viewer) mayRead(name topic.Name) bool { return v.MayRead == nil || v.MayRead(name) }
 
 // filtersFor returns those filters of a group that apply to the records of a topic. g may be nil.
-func (v *Viewer) filtersFor(g *state.Group, name topic.Name) []protocol.HeaderFilter {
+func (v *Viewer) filtersFor(g *groupstate.Group, name topic.Name) []protocol.HeaderFilter {
 	if g == nil || len(g.Spec.Filters) == 0 || !v.mayRead(name) {
 		return nil
 	}
@@ -139,8 +141,8 @@ func (c *Coordinators) LagReader(view *state.View) *LagReader {
 type lagPosition struct {
 	partition topic.PartitionID
 	floor     topic.Offset
-	group     *state.Group // nil unless the group has filters, retries or settled records above floor
-	settled   uint64       // the number of settled records above floor
+	group     *groupstate.Group // nil unless the group has filters, retries or settled records above floor
+	settled   uint64            // the number of settled records above floor
 
 	skipsLetters bool // whether the scan applies SkipsDeadLetter
 
@@ -189,7 +191,7 @@ func (l *lagScans) set(key lagPosition, s lagScan) {
 }
 
 // Native returns the lag of a group in a partition.
-func (r *LagReader) Native(g *state.Group, id topic.PartitionID) Lag {
+func (r *LagReader) Native(g *groupstate.Group, id topic.PartitionID) Lag {
 	cursor, ok := r.view.Cursor(g.ID, id)
 	if !ok {
 		return Lag{}
@@ -198,7 +200,7 @@ func (r *LagReader) Native(g *state.Group, id topic.PartitionID) Lag {
 	// The rest of the cursor shows which records the filters have matched, and what became of them.
 	p, _ := r.view.Partition(id)
 	if len(r.Viewer.filtersFor(g, p.Topic)) < len(g.Spec.Filters) {
-		return r.measure(lagPosition{partition: id}, &state.Cursor{AckFloor: cursor.AckFloor})
+		return r.measure(lagPosition{partition: id}, &groupstate.Cursor{AckFloor: cursor.AckFloor})
 	}
 
 	at := lagPosition{partition: id, settled: cursor.SettledCount()}
@@ -239,7 +241,7 @@ func (r *LagReader) Native(g *state.Group, id topic.PartitionID) Lag {
 const countedMax = 1_000
 
 // countFailing counts the records that have failed more than once. Single failures are normal in a busy group.
-func countFailing(cursor *state.Cursor) (failing uint64) {
+func countFailing(cursor *groupstate.Cursor) (failing uint64) {
 	seen := 0
 	for _, a := range cursor.Attempts() {
 		if a.Counted(a.Count) > 1 && !a.LastPostponed {
@@ -255,7 +257,7 @@ func countFailing(cursor *state.Cursor) (failing uint64) {
 }
 
 // Kafka returns the lag of a Kafka group behind one of its offsets.
-func (r *LagReader) Kafka(o *state.CommittedOffset) Lag {
+func (r *LagReader) Kafka(o *groupstate.CommittedOffset) Lag {
 	cursor := r.view.KafkaCursor(o)
 	lag := r.measure(lagPosition{partition: o.Partition, settled: cursor.SettledCount()}, cursor)
 	lag.CommittedMs = o.TimeMs()
@@ -274,7 +276,7 @@ func (r *LagReader) Kafka(o *state.CommittedOffset) Lag {
 // measure returns the lag from a cursor to the end of a partition, or to its first open transaction. If the first
 // records are on disk and the reader's limits allow, it counts them exactly, continuing the remembered scan of that
 // position. It estimates the rest from offsets.
-func (r *LagReader) measure(position lagPosition, cursor *state.Cursor) Lag {
+func (r *LagReader) measure(position lagPosition, cursor *groupstate.Cursor) Lag {
 	p, _ := r.view.Partition(position.partition)
 	end := r.view.Stable(position.partition)
 	position.floor = max(cursor.AckFloor, p.Low)
@@ -351,7 +353,8 @@ func (r *LagReader) reserve() bool {
 
 // read continues a scan by one read, and reports whether it got further. It drops errors, because the code that
 // delivers the records reports them.
-func (r *LagReader) read(p *state.Partition, scan *lagScan, at *lagPosition, cursor *state.Cursor, bytes int) bool {
+func (r *LagReader) read(p *topicstate.Partition, scan *lagScan, at *lagPosition, cursor *groupstate.Cursor,
+	bytes int) bool {
 	if !r.reserve() {
 		return false
 	}
@@ -380,7 +383,7 @@ func (r *LagReader) read(p *state.Partition, scan *lagScan, at *lagPosition, cur
 }
 
 // filtersOfBatch is Viewer.filtersFor for one batch. A dead letter is readable only with the right on its origin.
-func (r *LagReader) filtersOfBatch(g *state.Group, name topic.Name, b *batch.Batch) []protocol.HeaderFilter {
+func (r *LagReader) filtersOfBatch(g *groupstate.Group, name topic.Name, b *batch.Batch) []protocol.HeaderFilter {
 	if b.Origin != nil && r.Viewer.filtersFor(g, topic.Name(b.Origin.Topic)) == nil {
 		return nil
 	}
@@ -390,7 +393,7 @@ func (r *LagReader) filtersOfBatch(g *state.Group, name topic.Name, b *batch.Bat
 // count adds to a scan those records of a batch that are readable: not settled, expired or filtered out. It unpacks
 // them only if the batch has a TTL or there are filters.
 func (r *LagReader) count(b *batch.Batch, scan *lagScan, filters []protocol.HeaderFilter,
-	cursor *state.Cursor) (err error) {
+	cursor *groupstate.Cursor) (err error) {
 	before := scan.Records
 
 	// Until a record is found, the time of this batch is the best estimate: no later record is older.

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -81,7 +81,7 @@ func (l *leaderLink) end() {
 
 // register registers a member at the leader without waiting for an answer: the registration is valid until the leader
 // ends it. It returns nil if the link has ended.
-func (l *leaderLink) register(g *state.Group, m *Member, held []protocol.HeldRecord) Registration {
+func (l *leaderLink) register(g *groupstate.Group, m *Member, held []protocol.HeldRecord) Registration {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 

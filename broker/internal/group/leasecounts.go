@@ -7,8 +7,9 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // attendedFor is how long a group counts as attended after its last member has left. A worker that takes records over
@@ -19,12 +20,12 @@ var errNoCounts = apierror.New(protocol.CodeNotLeader, "the leader does not answ
 
 // LeaseCounts is what only the leader knows of some native groups. A nil value knows nothing.
 type LeaseCounts struct {
-	attended map[state.GroupID]protocol.GroupCount
-	erased   map[state.GroupID]uint64 // see protocol.GroupErased
+	attended map[topic.GroupID]protocol.GroupCount
+	erased   map[topic.GroupID]uint64 // see protocol.GroupErased
 }
 
 // Of returns the counts of a group. attended is false if no worker attends to it.
-func (l *LeaseCounts) Of(id state.GroupID) (count protocol.GroupCount, attended bool) {
+func (l *LeaseCounts) Of(id topic.GroupID) (count protocol.GroupCount, attended bool) {
 	if l != nil {
 		count, attended = l.attended[id]
 	}
@@ -36,7 +37,7 @@ func (c *Coordinators) CountLeases(ctx context.Context, ids []uint64) (*LeaseCou
 	ctx, cancel := context.WithTimeout(ctx, leasesTimeout)
 	defer cancel()
 
-	all := &LeaseCounts{attended: map[state.GroupID]protocol.GroupCount{}, erased: map[state.GroupID]uint64{}}
+	all := &LeaseCounts{attended: map[topic.GroupID]protocol.GroupCount{}, erased: map[topic.GroupID]uint64{}}
 	for part := range slices.Chunk(ids, protocol.LeaseCountMax) {
 		var answer protocol.Message
 		var err error
@@ -53,10 +54,10 @@ func (c *Coordinators) CountLeases(ctx context.Context, ids []uint64) (*LeaseCou
 		}
 
 		for _, count := range counts.Groups {
-			all.attended[state.GroupID(count.ID)] = count
+			all.attended[topic.GroupID(count.ID)] = count
 		}
 		for _, erased := range counts.Erased {
-			all.erased[state.GroupID(erased.ID)] = erased.Jobs
+			all.erased[topic.GroupID(erased.ID)] = erased.Jobs
 		}
 	}
 
@@ -77,13 +78,13 @@ func (c *Coordinators) localCounts(ids []uint64) protocol.Message {
 	for _, id := range ids {
 		c.mu.Lock()
 		leads := c.term != 0
-		coord := c.byGroup[state.GroupID(id)]
+		coord := c.byGroup[topic.GroupID(id)]
 		c.mu.Unlock()
 
 		if !leads {
 			return errNotCoordinator.Message()
 		}
-		if jobs := erased[state.GroupID(id)]; time.Since(jobs.LastAt) < state.LossRecentFor {
+		if jobs := erased[topic.GroupID(id)]; time.Since(jobs.LastAt) < groupstate.LossRecentFor {
 			answer.Erased = append(answer.Erased, protocol.GroupErased{ID: id, Jobs: jobs.Last})
 		}
 		if coord == nil {

@@ -3,6 +3,7 @@ package group
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -19,7 +20,7 @@ type leaseIndexes struct {
 type deliveryRules struct {
 	policy, revocations uint64
 	topics              uint64
-	group               *state.Group
+	group               *groupstate.Group
 }
 
 // endAtIndex says that all records below end were readable at a raft index.
@@ -29,7 +30,7 @@ type endAtIndex struct {
 }
 
 // choose returns the index for ranges that are leased in a view.
-func (l *leaseIndexes) choose(view *state.View, g *state.Group, ranges []lease.Range) (index uint64) {
+func (l *leaseIndexes) choose(view *state.View, g *groupstate.Group, ranges []lease.Range) (index uint64) {
 	rules := deliveryRules{view.Policy().Version, view.RevocationVersion(), view.Generation(), g}
 	if rules != l.rules {
 		l.rules = rules

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/progress"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -20,7 +20,7 @@ import (
 const leasesTimeout = 2 * time.Second
 
 // Leases says who holds records of a group. A node that does not lead asks the leader.
-func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.GroupMembers {
+func (c *Coordinators) Leases(ctx context.Context, g *groupstate.Group) protocol.GroupMembers {
 	ctx, cancel := progress.WithTimeout(ctx, leasesTimeout, context.DeadlineExceeded)
 	defer cancel()
 	if link, _ := c.awaitLeader(ctx); link != nil {
@@ -31,7 +31,7 @@ func (c *Coordinators) Leases(ctx context.Context, g *state.Group) protocol.Grou
 
 // localLeases describes the busiest members and the oldest leases of a group. Only the leader knows them: on another
 // node, Known is false in the result.
-func (c *Coordinators) localLeases(g *state.Group) (result protocol.GroupMembers) {
+func (c *Coordinators) localLeases(g *groupstate.Group) (result protocol.GroupMembers) {
 	if !c.options.Replica.IsLeader() {
 		return result
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -27,7 +28,7 @@ const (
 )
 
 // needsLookahead reports whether the coordinator must read a group's records before it assigns them.
-func needsLookahead(spec *state.GroupSpec) bool {
+func needsLookahead(spec *protocol.GroupSpec) bool {
 	return spec.Order == protocol.OrderKey || len(spec.Filters) > 0
 }
 
@@ -55,7 +56,9 @@ func (l *lookahead) hasJustFailed(id topic.PartitionID) bool {
 
 // pausesScansLocked reports whether a whole command of skipped records waits to be settled. Scans then pause, which
 // bounds that list.
-func (c *coordinator) pausesScansLocked() bool { return len(c.skipped.list) >= state.SettleItemsMax }
+func (c *coordinator) pausesScansLocked() bool {
+	return len(c.skipped.list) >= groupstate.SettleItemsMax
+}
 
 // forgetEndedDownloads is called only at the start of a round. If a download could end within one, its partition might
 // first be passed over and then not be waited for, and members would count as idle although records are there.
@@ -109,7 +112,7 @@ func (c *coordinator) nextUnscannedLocked(now time.Time, view *state.View, ahead
 // lookAhead scans the records from r on, and tells the table their order keys and which of them no member should get.
 // It waits for memory and for the disk, but not for the bucket. It returns when the loop should try again; zero means
 // that a signal will wake the loop.
-func (c *coordinator) lookAhead(ahead *lookahead, g *state.Group, r lease.Record) (nextRun time.Time) {
+func (c *coordinator) lookAhead(ahead *lookahead, g *groupstate.Group, r lease.Record) (nextRun time.Time) {
 	ahead.cancel(c.options.Store) // Remove the waiter that the previous call may have left.
 	mayHoldUpRanks := len(g.Spec.Ranks) > 0 && !ahead.hasJustFailed(r.Partition)
 
@@ -149,7 +152,7 @@ func (c *coordinator) lookAhead(ahead *lookahead, g *state.Group, r lease.Record
 	}
 
 	var scanned []lease.Scanned
-	var reasons []state.SkipReason
+	var reasons []groupstate.SkipReason
 	if err == nil {
 		scanned, reasons, err = c.scanBatches(&g.Spec, buf, r)
 	}
@@ -186,14 +189,14 @@ func (c *coordinator) lookAhead(ahead *lookahead, g *state.Group, r lease.Record
 
 // skipExpiredLocked marks the expired records of a scan as skipped, unless their first delivery was in time. A settled
 // record keeps its order key, because it may be replayed.
-func (c *coordinator) skipExpiredLocked(from lease.Record, scanned []lease.Scanned, reasons []state.SkipReason) {
+func (c *coordinator) skipExpiredLocked(from lease.Record, scanned []lease.Scanned, reasons []groupstate.SkipReason) {
 	cursor, ok := c.options.Replica.View().Cursor(c.id, from.Partition)
 	if !ok {
 		return
 	}
 
 	for i := range scanned {
-		if reasons[i] != state.SkipExpired {
+		if reasons[i] != groupstate.SkipExpired {
 			continue
 		}
 
@@ -252,8 +255,8 @@ func (l *lookahead) cancel(log *tier.Log) {
 // scanBatches returns one result for each offset in buf, starting at from, up to lookaheadRecords. reasons has the same
 // length, and says why a record is to be skipped. An expired record gets only its reason here: skipExpiredLocked
 // decides about it, because that needs the table.
-func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.Record) (scanned []lease.Scanned,
-	reasons []state.SkipReason, err error) {
+func (c *coordinator) scanBatches(spec *protocol.GroupSpec, buf []byte, from lease.Record) (scanned []lease.Scanned,
+	reasons []groupstate.SkipReason, err error) {
 	view := c.options.Replica.View()
 	part, ok := view.Partition(from.Partition)
 	if !ok {
@@ -300,9 +303,9 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 
 		filters := filtersOf(&b)
 		err := b.Each(func(at topic.Offset, r *batch.Record, _ []byte) bool {
-			reason := state.SkipNone
+			reason := groupstate.SkipNone
 			if b.Expired(r, now) {
-				reason = state.SkipExpired
+				reason = groupstate.SkipExpired
 			}
 
 			switch {
@@ -311,7 +314,7 @@ func (c *coordinator) scanBatches(spec *state.GroupSpec, buf []byte, from lease.
 			case at < from.Offset:
 				return true
 			case !Matches(filters, r.Headers):
-				reason = state.SkipFiltered
+				reason = groupstate.SkipFiltered
 				scanned = append(scanned, lease.Scanned{Key: lease.Skipped})
 			case spec.Order == protocol.OrderKey && r.Key != nil:
 				// After partitions were added, a publisher that has not noticed still uses the key's old partition.

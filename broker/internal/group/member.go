@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -31,7 +32,7 @@ type Member struct {
 }
 
 // NameOf derives the name of a member from its identity and the name that the client has chosen. Because of the hash,
-// no client can take the name of another identity's member, or of a state.Holder.
+// no client can take the name of another identity's member, or of a groupstate.Holder.
 func NameOf(p identity.Principal, chosen [16]byte) lease.Member {
 	sum := sha256.Sum256(append(append([]byte{0}, chosen[:]...), p...))
 	return lease.Member(sum[:])
@@ -93,7 +94,7 @@ func NotFound(name topic.Name) *apierror.Error {
 // NotNative returns the error for a name that no native group has. It says so if a Kafka group has that name.
 func NotNative(view *state.View, name topic.Name) *apierror.Error {
 	if _, ok := view.KafkaGroup(name); ok {
-		return apierror.FromResult(new(state.NotNative(name)))
+		return apierror.FromResult(new(groupstate.NotNative(name)))
 	}
 	return NotFound(name)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -61,7 +62,7 @@ func (c *coordinator) affordableLeasesLocked(m *member) int {
 }
 
 // followTopicsLocked adopts the partitions that the group has now, if there is memory for them.
-func (c *coordinator) followTopicsLocked(view *state.View, g *state.Group, watch *partitionWatch) *apierror.Error {
+func (c *coordinator) followTopicsLocked(view *state.View, g *groupstate.Group, watch *partitionWatch) *apierror.Error {
 	if changed := c.topics.update(view, &g.Spec); !changed {
 		return nil
 	}

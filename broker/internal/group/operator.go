@@ -8,8 +8,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -23,7 +23,7 @@ var (
 )
 
 // FindLeases returns who holds a record in each of the groups, by group. A node that does not lead asks the leader.
-func (c *Coordinators) FindLeases(ctx context.Context, m *protocol.LeaseFind) (map[state.GroupID]protocol.FoundLease,
+func (c *Coordinators) FindLeases(ctx context.Context, m *protocol.LeaseFind) (map[topic.GroupID]protocol.FoundLease,
 	*apierror.Error) {
 	if !c.options.Replica.View().Has(feature.Operators) {
 		return nil, errNeedsUpgrade
@@ -44,9 +44,9 @@ func (c *Coordinators) FindLeases(ctx context.Context, m *protocol.LeaseFind) (m
 		return nil, ErrUnreachable
 	}
 
-	leases := map[state.GroupID]protocol.FoundLease{}
+	leases := map[topic.GroupID]protocol.FoundLease{}
 	for _, l := range found.Leases {
-		leases[state.GroupID(l.Group)] = l
+		leases[topic.GroupID(l.Group)] = l
 	}
 	return leases, nil
 }
@@ -128,7 +128,7 @@ func (c *Coordinators) operate(m *protocol.LeaseOperate, done func(*protocol.Set
 		return
 	}
 
-	g, fail := Current(c.options.Replica.View(), topic.Name(m.Group), state.GroupID(m.ID), m.Resets)
+	g, fail := Current(c.options.Replica.View(), topic.Name(m.Group), topic.GroupID(m.ID), m.Resets)
 	if fail == ErrReset {
 		fail = apierror.Rejected(protocol.CodeConflict, "the group was reset meanwhile; look at it again")
 	}
@@ -159,7 +159,8 @@ func (c *Coordinators) operate(m *protocol.LeaseOperate, done func(*protocol.Set
 
 // seize takes the records that can be changed away from the workers, and returns their settlements. stale has the
 // indexes of the other records.
-func (c *coordinator) seize(g *state.Group, operator lease.Member, m *protocol.LeaseOperate) (items []state.Settlement,
+func (c *coordinator) seize(g *groupstate.Group, operator lease.Member,
+	m *protocol.LeaseOperate) (items []groupstate.Settlement,
 	stale []uint64, _ *apierror.Error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -201,18 +202,18 @@ func (c *coordinator) seize(g *state.Group, operator lease.Member, m *protocol.L
 }
 
 // operatorSettlement returns the settlement for one record. Both kinds keep its last error and its count of attempts.
-func operatorSettlement(m *protocol.LeaseOperate, r lease.Record, past state.Attempt) state.Settlement {
-	s := state.Settlement{Partition: r.Partition, Offset: r.Offset, Count: 1, Attempt: past.Count}
+func operatorSettlement(m *protocol.LeaseOperate, r lease.Record, past groupstate.Attempt) groupstate.Settlement {
+	s := groupstate.Settlement{Partition: r.Partition, Offset: r.Offset, Count: 1, Attempt: past.Count}
 	if m.Op == protocol.RecordRetry {
 		// A delivery that is postponed without a delay replaces the due time, and uses up no attempt.
-		s.Op = state.SettlePostpone
+		s.Op = groupstate.SettlePostpone
 		s.Attempt++
 		s.Reason = past.Reason
 		return s
 	}
 
-	s.Op = state.SettleDead
-	s.DeadLetter = &state.DeadLetter{Reason: "set aside by " + m.Principal}
+	s.Op = groupstate.SettleDead
+	s.DeadLetter = &groupstate.DeadLetter{Reason: "set aside by " + m.Principal}
 	if past.Reason != "" {
 		s.DeadLetter.Reason += ": " + past.Reason
 	}
@@ -221,7 +222,7 @@ func operatorSettlement(m *protocol.LeaseOperate, r lease.Record, past state.Att
 
 // releaseSeized returns the records whose settlement has failed. Their leases would otherwise expire, which would count
 // as an attempt.
-func (c *coordinator) releaseSeized(operator lease.Member, items []state.Settlement) {
+func (c *coordinator) releaseSeized(operator lease.Member, items []groupstate.Settlement) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

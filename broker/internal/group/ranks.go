@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -14,7 +15,7 @@ type tableRanks struct {
 }
 
 // followRanksLocked tells the table the rank of each partition, if the setting or the partitions have changed.
-func (c *coordinator) followRanksLocked(view *state.View, spec *state.GroupSpec) {
+func (c *coordinator) followRanksLocked(view *state.View, spec *protocol.GroupSpec) {
 	mustPlace := c.ranks.hasNewPartitions && len(spec.Ranks) > 0
 	if !mustPlace && slices.Equal(c.ranks.patterns, spec.Ranks) {
 		return
@@ -28,7 +29,7 @@ func (c *coordinator) followRanksLocked(view *state.View, spec *state.GroupSpec)
 }
 
 // RankPattern returns the entry of a rank in the setting ranks, or "" for the rank of all other topics.
-func RankPattern(spec *state.GroupSpec, rank int) string {
+func RankPattern(spec *protocol.GroupSpec, rank int) string {
 	if rank < len(spec.Ranks) {
 		return spec.Ranks[rank]
 	}

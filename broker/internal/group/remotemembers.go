@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -93,7 +93,7 @@ func (r *remoteMembers) onMessage(id uint64, m protocol.Message) error {
 		r.coordinators.settleDetached(m, func(a *protocol.TakeSettled, fail *apierror.Error) { r.reply(id, a, fail) })
 	case *protocol.LeaseReturn:
 		if member := r.members[m.Registration]; member != nil {
-			member.GiveBack(fromWireRange(&m.Range), time.Duration(min(m.DelayMs, state.DelayMsMax))*time.Millisecond)
+			member.GiveBack(fromWireRange(&m.Range), time.Duration(min(m.DelayMs, groupstate.DelayMsMax))*time.Millisecond)
 		}
 	case *protocol.LeaseLeave:
 		if member := r.members[m.Registration]; member != nil {
@@ -141,7 +141,7 @@ func (r *remoteMembers) join(m *protocol.LeaseJoin) *apierror.Error {
 		return errNotCoordinator
 	}
 
-	group, fail := Current(options.Replica.View(), topic.Name(m.Group), state.GroupID(m.ID), m.Resets)
+	group, fail := Current(options.Replica.View(), topic.Name(m.Group), topic.GroupID(m.ID), m.Resets)
 	if fail != nil {
 		return fail
 	}

@@ -5,7 +5,8 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -55,7 +56,7 @@ func newScrape(reader *LagReader) *scrape {
 		byName[createdBy].others = append(byName[createdBy].others, g)
 	}
 
-	byAge := func(a, b *state.Group) int { return cmp.Compare(a.ID, b.ID) }
+	byAge := func(a, b *groupstate.Group) int { return cmp.Compare(a.ID, b.ID) }
 	for _, g := range slices.SortedFunc(s.view.Groups(""), byAge) {
 		add(g.CreatedBy, Any{Native: g})
 	}
@@ -133,7 +134,7 @@ func (s *scrape) addGroup(c *scrapedCreator, g Any, steps int) (left int, finish
 	tooWide := false
 
 	if g.Native != nil {
-		s.view.TopicsWithin(&g.Native.Spec, &steps, func(t *state.Topic) bool {
+		s.view.TopicsWithin(&g.Native.Spec, &steps, func(t *topicstate.Topic) bool {
 			tooWide = partitionSteps*len(t.Partitions) > steps
 			if tooWide {
 				return false

@@ -9,6 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -44,7 +46,7 @@ func (m *member) Settle(list []protocol.Settlement, done func(*protocol.Settled,
 // check compares settlements with the member's leases. It returns the settlements to propose, whose records are
 // settling from now on, and lists the stale records in answer.
 func (m *member) check(list []protocol.Settlement, answer *protocol.Settled,
-	answers *pendingProposals) ([]state.Settlement, *apierror.Error) {
+	answers *pendingProposals) ([]groupstate.Settlement, *apierror.Error) {
 	coord := m.coordinator
 	coord.mu.Lock()
 	defer coord.mu.Unlock()
@@ -82,11 +84,11 @@ func (m *member) check(list []protocol.Settlement, answer *protocol.Settled,
 type settleCheck struct {
 	*coordinator
 	view    *state.View
-	spec    *state.GroupSpec
+	spec    *protocol.GroupSpec
 	holder  lease.Member
 	mayRead func(topic.PartitionID) bool // nil if the identity may not consume the group
 	now     time.Time
-	items   []state.Settlement // the settlements to propose
+	items   []groupstate.Settlement // the settlements to propose
 
 	repeats []delivery // deliveries whose first settlement is on its way into the log
 }
@@ -123,7 +125,7 @@ func (c *settleCheck) addSettlement(s *protocol.Settlement) (stale []uint64) {
 // addRecord checks one record of a settlement, and adds it to the items to propose. An extension only changes the
 // table, and a record that is settled already adds no item. addRecord returns false if the settlement is stale, which
 // means that the member can no longer settle this delivery.
-func (c *settleCheck) addRecord(r lease.Record, s *protocol.Settlement, cursor *state.Cursor) bool {
+func (c *settleCheck) addRecord(r lease.Record, s *protocol.Settlement, cursor *groupstate.Cursor) bool {
 	past := cursor.Attempt(r.Offset)
 	over := s.Attempt <= past.Count // The state has this delivery as failed or postponed.
 	switch {
@@ -152,7 +154,7 @@ func (c *settleCheck) addRecord(r lease.Record, s *protocol.Settlement, cursor *
 	case lease.Accepted:
 		// Expired records come in long runs. A member that wants one record at a time would need a commit for each, so the
 		// coordinator scans the next records and skips the expired ones itself.
-		if s.Op == protocol.SettleAck && skipReasonOf(s) == state.SkipExpired {
+		if s.Op == protocol.SettleAck && skipReasonOf(s) == groupstate.SkipExpired {
 			c.table.RequireScan(r.Partition, lookaheadRecords)
 		}
 
@@ -177,34 +179,36 @@ func (c *settleCheck) isTrimmed(r lease.Record) bool {
 }
 
 // extends reports whether a record directly follows the acknowledged range s, and has the same skip reason.
-func extends(s *state.Settlement, r lease.Record, reason state.SkipReason) bool {
-	return s.Op == state.SettleAck && s.Skipped == reason && s.Partition == r.Partition &&
+func extends(s *groupstate.Settlement, r lease.Record, reason groupstate.SkipReason) bool {
+	return s.Op == groupstate.SettleAck && s.Skipped == reason && s.Partition == r.Partition &&
 		s.Offset+topic.Offset(s.Count) == r.Offset
 }
 
 // settlementOf converts a settlement to its form in the log. counted is as in applyMaxDeliver.
-func settlementOf(spec *state.GroupSpec, s *protocol.Settlement, r lease.Record, counted uint64) state.Settlement {
-	out := state.Settlement{Op: state.SettleAck, Partition: r.Partition, Offset: r.Offset, Count: 1, Attempt: s.Attempt}
+func settlementOf(spec *protocol.GroupSpec, s *protocol.Settlement, r lease.Record,
+	counted uint64) groupstate.Settlement {
+	out := groupstate.Settlement{Op: groupstate.SettleAck, Partition: r.Partition, Offset: r.Offset, Count: 1,
+		Attempt: s.Attempt}
 	switch s.Op {
 	case protocol.SettleAck:
 		out.Skipped = skipReasonOf(s)
 	case protocol.SettleNack:
-		out.Op = state.SettleRetry
+		out.Op = groupstate.SettleRetry
 		out.Reason = s.Reason
 		out.DelayMs = backoff(nackDelays(spec), counted)
 		if s.HasDelay {
-			out.DelayMs = min(s.DelayMs, state.DelayMsMax)
+			out.DelayMs = min(s.DelayMs, groupstate.DelayMsMax)
 		}
 		return applyMaxDeliver(spec, out, counted)
 	case protocol.SettlePostpone:
-		out.Op = state.SettlePostpone
+		out.Op = groupstate.SettlePostpone
 		out.Reason = s.Reason
 		out.DelayMs = s.DelayMs
 	case protocol.SettleTerm:
-		out.Op = state.SettleDead
-		out.DeadLetter = &state.DeadLetter{Reason: s.Reason}
+		out.Op = groupstate.SettleDead
+		out.DeadLetter = &groupstate.DeadLetter{Reason: s.Reason}
 	case protocol.SettleRelease:
-		out.Op = state.SettleRelease
+		out.Op = groupstate.SettleRelease
 		if s.Reason == protocol.ReasonUnstarted {
 			out.Attempt = 0
 		}
@@ -226,10 +230,10 @@ func (c *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 		return // The group was deleted or reset, so its deliveries no longer matter.
 	}
 
-	for batch := range slices.Chunk(ended, state.SettleItemsMax) {
-		var items []state.Settlement
+	for batch := range slices.Chunk(ended, groupstate.SettleItemsMax) {
+		var items []groupstate.Settlement
 		for _, e := range batch {
-			s := state.Settlement{Op: state.SettleRetry, Partition: e.Partition, Offset: e.Offset, Count: 1,
+			s := groupstate.Settlement{Op: groupstate.SettleRetry, Partition: e.Partition, Offset: e.Offset, Count: 1,
 				Attempt: e.Attempt, Reason: cause}
 			counted := countedAttempts(view, c.id, e.Record, e.Attempt)
 
@@ -238,7 +242,7 @@ func (c *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 				s.DelayMs = backoff(g.Spec.Backoff, counted)
 			}
 			if !e.Counts {
-				s.Op = state.SettleRelease
+				s.Op = groupstate.SettleRelease
 			}
 			items = append(items, applyMaxDeliver(&g.Spec, s, counted))
 		}
@@ -254,7 +258,7 @@ func (c *coordinator) endDeliveries(ended []lease.Ended, cause string) {
 }
 
 // countedAttempts returns how many of a record's deliveries, up to the one with the given number, count as attempts.
-func countedAttempts(view *state.View, id state.GroupID, r lease.Record, delivery uint64) uint64 {
+func countedAttempts(view *state.View, id topic.GroupID, r lease.Record, delivery uint64) uint64 {
 	cursor, ok := view.Cursor(id, r.Partition)
 	if !ok {
 		return delivery
@@ -262,7 +266,7 @@ func countedAttempts(view *state.View, id state.GroupID, r lease.Record, deliver
 	return cursor.Attempt(r.Offset).Counted(delivery)
 }
 
-func nackDelays(spec *state.GroupSpec) []time.Duration {
+func nackDelays(spec *protocol.GroupSpec) []time.Duration {
 	if len(spec.Backoff) == 0 {
 		return protocol.DefaultBackoff()
 	}
@@ -275,18 +279,18 @@ func backoff(delays []time.Duration, attempt uint64) uint64 {
 		return 0
 	}
 	ms := uint64(delays[min(attempt-1, uint64(len(delays)-1))].Milliseconds())
-	return min(ms-ms/10+rand.Uint64N(ms/5+1), state.DelayMsMax)
+	return min(ms-ms/10+rand.Uint64N(ms/5+1), groupstate.DelayMsMax)
 }
 
 // applyMaxDeliver turns the retry after a last allowed delivery into a dead record. counted is the number of the
 // delivery without the postponed ones.
-func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement, counted uint64) state.Settlement {
-	if s.Op != state.SettleRetry || spec.MaxDeliver == 0 || counted < spec.MaxDeliver {
+func applyMaxDeliver(spec *protocol.GroupSpec, s groupstate.Settlement, counted uint64) groupstate.Settlement {
+	if s.Op != groupstate.SettleRetry || spec.MaxDeliver == 0 || counted < spec.MaxDeliver {
 		return s
 	}
-	s.Op = state.SettleDead
+	s.Op = groupstate.SettleDead
 	s.DelayMs = 0
-	s.DeadLetter = &state.DeadLetter{Reason: deadReason}
+	s.DeadLetter = &groupstate.DeadLetter{Reason: deadReason}
 	if s.Reason != "" {
 		s.DeadLetter.Reason += ": " + s.Reason
 	}
@@ -295,7 +299,7 @@ func applyMaxDeliver(spec *state.GroupSpec, s state.Settlement, counted uint64) 
 
 // propose proposes settlements whose records are settling or skipped, and updates the table with the result. done gets
 // the log index or the error, and must not block.
-func (c *coordinator) propose(by identity.Principal, spki [32]byte, items []state.Settlement,
+func (c *coordinator) propose(by identity.Principal, spki [32]byte, items []groupstate.Settlement,
 	done func(*apierror.Error, uint64)) {
 	if c.needsDeadLetters(items) {
 		c.queueDeadLetters(&deadLetterRequest{by: by, spki: spki, items: items, began: time.Now(),
@@ -306,11 +310,11 @@ func (c *coordinator) propose(by identity.Principal, spki [32]byte, items []stat
 }
 
 // proposeOne proposes settlements as one command.
-func (c *coordinator) proposeOne(by identity.Principal, spki [32]byte, items []state.Settlement,
+func (c *coordinator) proposeOne(by identity.Principal, spki [32]byte, items []groupstate.Settlement,
 	done func(*apierror.Error, uint64)) {
 	cmd := c.encodeSettlements(by, spki, items)
 	began := time.Now()
-	c.options.Replica.Propose(cmd, func(r state.Result, index uint64, err error) {
+	c.options.Replica.Propose(cmd, func(r apply.Result, index uint64, err error) {
 		fail := c.proposalError(&r, err)
 		c.onProposed(items, fail, r.Offsets, time.Since(began))
 		done(fail, index)
@@ -318,9 +322,9 @@ func (c *coordinator) proposeOne(by identity.Principal, spki [32]byte, items []s
 }
 
 // encodeSettlements returns the command for settlements.
-func (c *coordinator) encodeSettlements(by identity.Principal, spki [32]byte, items []state.Settlement) []byte {
+func (c *coordinator) encodeSettlements(by identity.Principal, spki [32]byte, items []groupstate.Settlement) []byte {
 	if countsSkipped(items) {
-		return state.Encode(&state.SettleSkipped{Group: c.name, ID: c.id, Resets: c.resets, Items: items})
+		return state.Encode(&groupstate.SettleSkipped{Group: c.name, ID: c.id, Resets: c.resets, Items: items})
 	}
 
 	// A node of an earlier release cannot decode a longer reason.
@@ -329,16 +333,16 @@ func (c *coordinator) encodeSettlements(by identity.Principal, spki [32]byte, it
 		items[i].Reason = codec.CutText(items[i].Reason, reasonBytesMax)
 	}
 
-	settle := state.Settle{Group: c.name, ID: c.id, Resets: c.resets, By: string(by), SPKI: spki,
+	settle := groupstate.Settle{Group: c.name, ID: c.id, Resets: c.resets, By: string(by), SPKI: spki,
 		PolicyVersion: c.options.Authority.Policy().Version(), Items: items}
-	if slices.ContainsFunc(items, func(s state.Settlement) bool { return s.Op == state.SettlePostpone }) {
-		return state.Encode(&state.SettleAndPostpone{Settle: settle})
+	if slices.ContainsFunc(items, func(s groupstate.Settlement) bool { return s.Op == groupstate.SettlePostpone }) {
+		return state.Encode(&groupstate.SettleAndPostpone{Settle: settle})
 	}
 	return state.Encode(&settle)
 }
 
 // proposalError is nil if a command took effect.
-func (c *coordinator) proposalError(r *state.Result, err error) *apierror.Error {
+func (c *coordinator) proposalError(r *apply.Result, err error) *apierror.Error {
 	if err != nil {
 		return apierror.From(c.options.Logger, err)
 	}
@@ -347,7 +351,7 @@ func (c *coordinator) proposalError(r *state.Result, err error) *apierror.Error 
 
 // onProposed updates the table with the result of settlements. leftOut lists the indexes of those that a limit
 // rejected, in ascending order.
-func (c *coordinator) onProposed(items []state.Settlement, fail *apierror.Error, leftOut []topic.Offset,
+func (c *coordinator) onProposed(items []groupstate.Settlement, fail *apierror.Error, leftOut []topic.Offset,
 	took time.Duration) {
 	// If a limit has rejected only some settlements, fail is set, but the others were applied.
 	applied := fail == nil || len(leftOut) > 0
@@ -376,9 +380,9 @@ func (c *coordinator) onProposed(items []state.Settlement, fail *apierror.Error,
 				c.table.Undo(now, r)
 			case refused:
 				c.refuseLocked(now, r)
-			case s.Op == state.SettleRelease:
+			case s.Op == groupstate.SettleRelease:
 				c.table.Return(r)
-			case s.Op == state.SettlePostpone && s.DelayMs == 0:
+			case s.Op == groupstate.SettlePostpone && s.DelayMs == 0:
 				c.table.HandBack(now, r)
 			default:
 				c.table.Done(r, due)

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -124,8 +124,8 @@ func (c *Coordinators) settleDetached(m *protocol.PeerTakeSettle, done func(*pro
 // detachedSettle is one request to settle detached leases.
 type detachedSettle struct {
 	coordinator *coordinator
-	items       []state.Settlement // the settlements to propose
-	accepted    []int              // the indexes of the request's settlements that were not refused
+	items       []groupstate.Settlement // the settlements to propose
+	accepted    []int                   // the indexes of the request's settlements that were not refused
 	answer      protocol.TakeSettled
 	answers     *pendingProposals
 }
@@ -210,7 +210,7 @@ func (s *detachedSettle) onFailed(list []protocol.TakeSettlement, fail *apierror
 }
 
 // tookEffect reports whether the replicated state shows the result that a settlement asked for.
-func tookEffect(s *protocol.Settlement, cursor *state.Cursor) bool {
+func tookEffect(s *protocol.Settlement, cursor *groupstate.Cursor) bool {
 	switch at := topic.Offset(s.Offset); {
 	case s.Op == protocol.SettleExtend || cursor.Settled(at):
 		return true

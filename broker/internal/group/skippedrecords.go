@@ -5,7 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -14,7 +14,7 @@ import (
 // skippedRecords are records that no member receives, and that are still to be settled, as ranges. One command is in
 // flight at a time. Meanwhile, neighbouring ranges are merged.
 type skippedRecords struct {
-	list    []state.Settlement
+	list    []groupstate.Settlement
 	sending bool
 	retryAt time.Time // earliest retry after a failed command
 }
@@ -31,41 +31,41 @@ const (
 )
 
 // skipReasonOf returns why an acknowledgement skips its records, or SkipNone for an ordinary one.
-func skipReasonOf(s *protocol.Settlement) state.SkipReason {
+func skipReasonOf(s *protocol.Settlement) groupstate.SkipReason {
 	switch s.Reason {
 	case ReasonExpired:
-		return state.SkipExpired
+		return groupstate.SkipExpired
 	case ReasonFiltered:
-		return state.SkipFiltered
+		return groupstate.SkipFiltered
 	case ReasonRemoved:
-		return state.SkipRemoved
+		return groupstate.SkipRemoved
 	}
-	return state.SkipNone
+	return groupstate.SkipNone
 }
 
 // gapReason says why offsets of a batch have no record. Offsets that a transaction has left empty never had a readable
 // record, so they do not count as removed.
-func gapReason(b *batch.Batch) state.SkipReason {
+func gapReason(b *batch.Batch) groupstate.SkipReason {
 	if b.Flags&batch.Void != 0 {
-		return state.SkipNone
+		return groupstate.SkipNone
 	}
-	return state.SkipRemoved
+	return groupstate.SkipRemoved
 }
 
 // countsSkipped reports whether settlements need the command SettleSkipped. Skipped records are never settled together
 // with anything but acknowledgements.
-func countsSkipped(items []state.Settlement) (counts bool) {
+func countsSkipped(items []groupstate.Settlement) (counts bool) {
 	for i := range items {
-		if items[i].Op != state.SettleAck {
+		if items[i].Op != groupstate.SettleAck {
 			return false
 		}
-		counts = counts || items[i].Skipped != state.SkipNone
+		counts = counts || items[i].Skipped != groupstate.SkipNone
 	}
 	return counts
 }
 
 // add notes the skipped records of a scan that starts at r. reasons has one entry for each result.
-func (s *skippedRecords) add(r lease.Record, scanned []lease.Scanned, reasons []state.SkipReason) {
+func (s *skippedRecords) add(r lease.Record, scanned []lease.Scanned, reasons []groupstate.SkipReason) {
 	for i, result := range scanned {
 		if result.Key == lease.Skipped {
 			s.addRange(lease.Record{Partition: r.Partition, Offset: r.Offset + topic.Offset(i)}, 1, reasons[i])
@@ -74,13 +74,14 @@ func (s *skippedRecords) add(r lease.Record, scanned []lease.Scanned, reasons []
 }
 
 // addRange notes count skipped records from r on.
-func (s *skippedRecords) addRange(r lease.Record, count uint32, reason state.SkipReason) {
+func (s *skippedRecords) addRange(r lease.Record, count uint32, reason groupstate.SkipReason) {
 	last := len(s.list) - 1
 	if last >= 0 && extends(&s.list[last], r, reason) && s.list[last].Count+count <= skipMax {
 		s.list[last].Count += count
 		return
 	}
-	s.list = append(s.list, state.Settlement{Op: state.SettleAck, Partition: r.Partition, Offset: r.Offset, Count: count,
+	s.list = append(s.list, groupstate.Settlement{Op: groupstate.SettleAck, Partition: r.Partition, Offset: r.Offset,
+		Count:   count,
 		Skipped: reason})
 }
 
@@ -94,7 +95,7 @@ func (c *coordinator) settleSkipped() time.Time {
 		return c.skipped.retryAt
 	}
 
-	n := min(len(c.skipped.list), state.SettleItemsMax)
+	n := min(len(c.skipped.list), groupstate.SettleItemsMax)
 	items := c.skipped.list[:n:n] // The capacity keeps the append below from overwriting the rest of the list.
 	c.skipped.list = c.skipped.list[n:]
 	c.skipped.sending = true

@@ -6,14 +6,15 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // groupTopics follows which topics a group consumes, without looking at those that have not changed.
 type groupTopics struct {
-	spec       atomic.Pointer[state.GroupSpec] // the settings with which names was found; nil before the first update
-	generation atomic.Uint64                   // the state.View.Generation up to which names is right
+	spec       atomic.Pointer[protocol.GroupSpec] // the settings with which names was found; nil before the first update
+	generation atomic.Uint64                      // the state.View.Generation up to which names is right
 
 	names []topic.Name // Owned by the coordinator's loop. Sorted.
 }
@@ -31,7 +32,7 @@ func (t *groupTopics) skip(change *authz.Change) bool {
 }
 
 // update catches up with a view, and reports whether the partitions of the group may have changed.
-func (t *groupTopics) update(view *state.View, spec *state.GroupSpec) (changed bool) {
+func (t *groupTopics) update(view *state.View, spec *protocol.GroupSpec) (changed bool) {
 	generation := t.generation.Load()
 	last := t.spec.Load()
 	if last != nil && generation >= view.Generation() {
@@ -45,7 +46,7 @@ func (t *groupTopics) update(view *state.View, spec *state.GroupSpec) (changed b
 	changes, known := view.TopicsChangedSince(generation)
 	if !known || last == nil || !slices.Equal(last.Topics, spec.Topics) {
 		t.names = nil
-		view.TopicsOf(spec, func(found *state.Topic) bool {
+		view.TopicsOf(spec, func(found *topicstate.Topic) bool {
 			t.names = append(t.names, found.Name)
 			return true
 		})
@@ -61,7 +62,7 @@ func (t *groupTopics) update(view *state.View, spec *state.GroupSpec) (changed b
 	return changed
 }
 
-func (t *groupTopics) apply(change state.TopicChange) {
+func (t *groupTopics) apply(change topicstate.TopicChange) {
 	at, listed := slices.BinarySearch(t.names, change.Name)
 	if listed && change.Removed {
 		t.names = slices.Delete(t.names, at, at+1)

@@ -8,14 +8,17 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // A group that is woken only by the changes that concern it, and now and then misses many, still knows its topics.
 func TestGroupFollowsItsTopicsAndSleepsThroughOthers(t *testing.T) {
-	m := state.New(state.Limits{})
+	m := state.New(apply.Limits{})
 	random := rand.New(rand.NewPCG(1, 2))
-	spec := &state.GroupSpec{Topics: []string{"*.t1", "a.t2"}}
+	spec := &protocol.GroupSpec{Topics: []string{"*.t1", "a.t2"}}
 
 	// toggle creates or removes a random topic, and returns its name.
 	toggle := func() topic.Name {
@@ -26,7 +29,7 @@ func TestGroupFollowsItsTopicsAndSleepsThroughOthers(t *testing.T) {
 		}
 
 		entry := state.AppendCommand(state.AppendEntryHeader(nil, 1), cmd)
-		if err := m.Apply(m.View().Applied()+1, entry, new(state.Effects)); err != nil {
+		if err := m.Apply(m.View().Applied()+1, entry, new(apply.Effects)); err != nil {
 			t.Fatal(err)
 		}
 		return name
@@ -53,7 +56,7 @@ func TestGroupFollowsItsTopicsAndSleepsThroughOthers(t *testing.T) {
 		}
 
 		got := slices.Concat(topics.partitionLists(m.View())...)
-		if want := Partitions(m.View(), &state.Group{Spec: *spec}); !slices.Equal(got, want) {
+		if want := Partitions(m.View(), &groupstate.Group{Spec: *spec}); !slices.Equal(got, want) {
 			t.Fatalf("after %d changes the group has the partitions %v, want %v", changes, got, want)
 		}
 	}

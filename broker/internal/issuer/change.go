@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/renew"
@@ -95,7 +95,7 @@ func (i *Issuer) successor(config *Config, who identity.ID,
 		return request, apierror.Invalid("%v", err)
 	}
 
-	request.TTL = min(request.TTL, state.CertificateLifetimeMax)
+	request.TTL = min(request.TTL, certstate.CertificateLifetimeMax)
 
 	// While the CA is being replaced, a node that still has the old one must not move a certificate back to it.
 	if config.changesIssuer(old) && config.isOlderThanCAOf(presented) {
@@ -153,7 +153,7 @@ func (i *Issuer) issuersOf(presented []*x509.Certificate) []*x509.Certificate {
 
 // mayBeForged reports whether a CA's key was stolen, and the token's creator has no certificate from the new CA. It is
 // not enough to refuse the stolen CA: with a root's key, a thief can make issuing CAs that nobody else knows.
-func (c *Config) mayBeForged(t *state.Token) bool {
+func (c *Config) mayBeForged(t *certstate.Token) bool {
 	return !c.CA.Stolen().IsZero() && !slices.Contains(t.CreatorCAs, identity.SPKIHash(c.CA.Issuer()))
 }
 

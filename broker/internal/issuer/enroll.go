@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -36,10 +36,10 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 
 	// The creator must still have the right to issue. All causes get the same text, which reveals nothing about tokens.
 	if !ok || !authority.Policy().For(token.Creator.Principal).DecideIssue(token.Principal).Allow {
-		return nil, apierror.New(protocol.CodeDenied, state.UnusableToken)
+		return nil, apierror.New(protocol.CodeDenied, certstate.UnusableToken)
 	}
 	if authority.CheckCredential(authority.RecordedCredential(&token.Creator)) != nil {
-		return nil, apierror.New(protocol.CodeDenied, state.UnusableToken)
+		return nil, apierror.New(protocol.CodeDenied, certstate.UnusableToken)
 	}
 	if err := authority.Policy().For(token.Principal).Requirements().Check(conn); err != nil {
 		return nil, apierror.New(protocol.CodeDenied, err.Error())
@@ -70,7 +70,7 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 	return signed, i.record(ctx, authVersion, signed)
 }
 
-func requestOf(t *state.Token) ca.Request {
+func requestOf(t *certstate.Token) ca.Request {
 	r := ca.Request{Name: path.Base(t.Principal), ID: t.Principal, TTL: time.Duration(t.LifetimeMs) * time.Millisecond,
 		LastDay: codec.TimeOf(t.LastDayMs), NoRenew: t.NoRenew}
 	for _, host := range t.Hosts {

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -56,7 +57,7 @@ type Issuer struct {
 	firstRules sync.Once // for the first policy with oidc rules
 
 	mu         sync.Mutex
-	unrecorded map[string][]*state.IssueCertificate // Guarded by mu. Renewals without a quorum, by node.
+	unrecorded map[string][]*certstate.IssueCertificate // Guarded by mu. Renewals without a quorum, by node.
 }
 
 // New builds an issuer.
@@ -70,7 +71,7 @@ func New(o Options) *Issuer {
 		keyring:    oidc.NewKeyring(o.OIDC, o.Logger, o.Registerer),
 		exchanges:  newIdentityLimiter(exchangesPerSecond, exchangesBurst),
 		doubtful:   make(chan struct{}, doubtfulMax),
-		unrecorded: map[string][]*state.IssueCertificate{},
+		unrecorded: map[string][]*certstate.IssueCertificate{},
 		requests: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 			Name: "waxwing_certificate_requests_total",
 			Help: "Enrolments, renewals and exchanges of OIDC tokens, by their result."},
@@ -87,10 +88,10 @@ func New(o Options) *Issuer {
 }
 
 // Describe returns what the state machine knows of a certificate.
-func Describe(who identity.Principal, c *x509.Certificate) state.Certificate {
+func Describe(who identity.Principal, c *x509.Certificate) certstate.Certificate {
 	key := identity.SPKIHash(c)
 	digest := sha256.Sum256(c.Raw)
-	return state.Certificate{Principal: string(who), Serial: identity.SerialText(c.SerialNumber),
+	return certstate.Certificate{Principal: string(who), Serial: identity.SerialText(c.SerialNumber),
 		Issuer: c.Issuer.String(), SPKI: hex.EncodeToString(key[:]), ExpiresMs: c.NotAfter.UnixMilli(),
 		Digest: hex.EncodeToString(digest[:])}
 }
@@ -98,8 +99,8 @@ func Describe(who identity.Principal, c *x509.Certificate) state.Certificate {
 // issued is a signed certificate, and the command that records it.
 type issued struct {
 	chain   []*x509.Certificate
-	command state.IssueCertificate
-	token   *state.Token // nil in a renewal
+	command certstate.IssueCertificate
+	token   *certstate.Token // nil in a renewal
 }
 
 // sign makes a certificate for the key in csr, and checks that this node would accept it.
@@ -119,7 +120,7 @@ func (i *Issuer) sign(issuingCA *ca.Authority, r ca.Request, csr []byte) (*issue
 	if err != nil {
 		return nil, apierror.FromIdentity(err)
 	}
-	return &issued{chain: chain, command: state.IssueCertificate{Certificate: Describe(id.Principal, chain[0])}}, nil
+	return &issued{chain: chain, command: certstate.IssueCertificate{Certificate: Describe(id.Principal, chain[0])}}, nil
 }
 
 // checkClock refuses to sign with a clock that disagrees with the majority. The code sends clients to the next node.
@@ -162,7 +163,8 @@ const recordTries = 3
 func (i *Issuer) record(ctx context.Context, authVersion cluster.AuthVersion, signed *issued) *apierror.Error {
 	command := state.Encode(&signed.command)
 	if last := ca.LastDay(signed.chain[0]); !last.IsZero() && i.options.Replica.View().Has(feature.LastDays) {
-		command = state.Encode(&state.IssueLimitedCertificate{IssueCertificate: signed.command, LastDayMs: last.UnixMilli()})
+		command = state.Encode(&certstate.IssueLimitedCertificate{IssueCertificate: signed.command,
+			LastDayMs: last.UnixMilli()})
 	}
 
 	for try := 1; try <= recordTries; try++ {

@@ -10,6 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -18,7 +20,7 @@ import (
 // disk. If it allows the renewal, it keeps the command for Run to record later. Without this exception, nodes with
 // expired certificates could never form a quorum again.
 func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
-	c *state.IssueCertificate) *apierror.Error {
+	c *certstate.IssueCertificate) *apierror.Error {
 	view, err := cluster.PreviewRevocations(i.options.Replica)
 	if err != nil {
 		return apierror.From(i.options.Logger, err)
@@ -30,7 +32,7 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 		return fail
 	}
 	if view.Revoked(&c.Previous) {
-		return apierror.New(protocol.CodeRevoked, state.RevokedRenewalChain)
+		return apierror.New(protocol.CodeRevoked, certstate.RevokedRenewalChain)
 	}
 
 	for _, issuer := range issuers {
@@ -48,7 +50,7 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 
 	// Expired certificates and earlier tries with the same key do not count towards the limit. The list is copied, because
 	// Run reads it without the lock.
-	valid := slices.DeleteFunc(slices.Clone(i.unrecorded[node]), func(old *state.IssueCertificate) bool {
+	valid := slices.DeleteFunc(slices.Clone(i.unrecorded[node]), func(old *certstate.IssueCertificate) bool {
 		return old.Certificate.ExpiresMs < time.Now().UnixMilli() || old.Certificate.SPKI == c.Certificate.SPKI
 	})
 	if len(valid) >= unrecordedMax {
@@ -61,7 +63,7 @@ func (i *Issuer) allowWithoutQuorum(node string, issuers []*x509.Certificate,
 }
 
 const (
-	unrecordedMax  = state.RenewalChainMax / 2 // the most valid certificates of one node that wait to be recorded
+	unrecordedMax  = certstate.RenewalChainMax / 2 // the most valid certificates of one node that wait to be recorded
 	recordInterval = time.Second
 )
 
@@ -85,7 +87,7 @@ func (i *Issuer) Run(ctx context.Context) error {
 }
 
 // recordLate tries to record a certificate, and reports whether the log has decided about it, for or against.
-func (i *Issuer) recordLate(ctx context.Context, c *state.IssueCertificate) bool {
+func (i *Issuer) recordLate(ctx context.Context, c *certstate.IssueCertificate) bool {
 	authority, fail := i.catchUp(ctx)
 	if fail != nil {
 		return false
@@ -100,16 +102,16 @@ func (i *Issuer) recordLate(ctx context.Context, c *state.IssueCertificate) bool
 
 	// The old certificate turns out to be revoked, but its successor is already in use. A revocation of the old key does
 	// not cover the new one, so the successor is revoked as well.
-	if err == nil && r.Status == state.StatusRevoked {
-		_, _, err = i.options.Replica.SubmitAndWait(ctx, authority.Version(), state.Encode(&state.Revoke{
+	if err == nil && r.Status == apply.StatusRevoked {
+		_, _, err = i.options.Replica.SubmitAndWait(ctx, authority.Version(), state.Encode(&certstate.Revoke{
 			By: string(i.options.Identity.Self().Principal),
-			Entry: state.Revocation{Kind: state.RevokeSerial, Value: c.Certificate.Serial, Issuer: c.Certificate.Issuer,
+			Entry: certstate.Revocation{Kind: protocol.RevokeSerial, Value: c.Certificate.Serial, Issuer: c.Certificate.Issuer,
 				Reason: "renewal of a revoked certificate"}}))
 	}
 	return err == nil
 }
 
-func (i *Issuer) forget(node string, recorded *state.IssueCertificate) {
+func (i *Issuer) forget(node string, recorded *certstate.IssueCertificate) {
 	i.mu.Lock()
 	defer i.mu.Unlock()
 	if list := i.unrecorded[node]; len(list) > 0 && list[0] == recorded {

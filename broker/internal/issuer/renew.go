@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/identity/renew"
@@ -94,7 +95,7 @@ func (i *Issuer) renew(ctx context.Context, presented []*x509.Certificate, conn 
 
 // countEarly limits the renewals of a client that are not needed yet, because each is a line in the log of changes. A
 // certificate that was renewed before counts, too, or one that is due could be presented for ever.
-func (i *Issuer) countEarly(id identity.ID, leaf *x509.Certificate, described *state.Certificate) *apierror.Error {
+func (i *Issuer) countEarly(id identity.ID, leaf *x509.Certificate, described *certstate.Certificate) *apierror.Error {
 	isNeeded := renew.IsDue(leaf) || i.options.Config().changesIssuer(leaf)
 	if id.Role == identity.RoleBroker || isNeeded && !i.options.Replica.View().WasRenewed(described) {
 		return nil
@@ -117,7 +118,7 @@ func checkNotRemoved(view *state.View, node string) *apierror.Error {
 
 // checkNotSuperseded refuses an expired certificate that was replaced twice, such as a copy in an old backup. One
 // replacement does not count, because the holder may have failed to store it.
-func checkNotSuperseded(view *state.View, c *state.IssueCertificate) *apierror.Error {
+func checkNotSuperseded(view *state.View, c *certstate.IssueCertificate) *apierror.Error {
 	isExpired := time.Now().UnixMilli() > c.Previous.ExpiresMs
 	if isExpired && view.Replacements(&c.Previous, &c.Certificate) >= 2 {
 		return apierror.New(protocol.CodeDenied, "this certificate has expired and was replaced twice, so it is not "+

@@ -10,10 +10,12 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 )
 
-func (s *tierSite) propose(cmd []byte) state.Result {
+func (s *tierSite) propose(cmd []byte) apply.Result {
 	s.t.Helper()
 	r, _, err := s.cluster.AwaitLeader().Replica.ProposeAndWait(s.t.Context(), cmd)
 	if err != nil || !r.Status.Done() {
@@ -29,7 +31,7 @@ func TestNoProtocolCreatesATopicThatIsBeingRestored(t *testing.T) {
 	withTierSite(t, func(t *testing.T, s *tierSite) {
 		ctx := t.Context()
 		id := s.propose(state.Encode(&state.BeginImport{Name: "orders", By: "admin",
-			Ranges: []state.OffsetRange{{From: 1000, End: 1000}}})).Incarnation
+			Ranges: []topic.OffsetRange{{From: 1000, End: 1000}}})).Incarnation
 
 		_, _, err := s.native.Topics().CreateIfMissing(ctx, "orders", client.TopicSpec{})
 		s.says(err, why)

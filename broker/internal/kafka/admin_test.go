@@ -11,7 +11,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/client"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 )
@@ -83,12 +84,12 @@ func TestLifeOfATopic(t *testing.T) {
 	store, _, _ := cluster.Nodes["n1"].Parts()
 	k := kafkatest.Dial(t, cluster.Nodes["n1"], "a")
 	c, dry := console{k, "orders", false}, console{k, "orders", true}
-	var spec state.Spec
+	var spec protocol.TopicSpec
 	var described string
 	want := func(got, code int16) {
 		t.Helper()
 		stored, _ := store.Replica.View().Topic("orders")
-		if have := cmp.Or(stored, &state.Topic{}).Spec; got != code || have != spec || c.describe() != described {
+		if have := cmp.Or(stored, &topicstate.Topic{}).Spec; got != code || have != spec || c.describe() != described {
 			t.Errorf("code %d, %+v, %q; want %d, %+v, %q", got, have, c.describe(), code, spec, described)
 		}
 	}
@@ -100,7 +101,7 @@ func TestLifeOfATopic(t *testing.T) {
 	want(dry.create(-1, -1, ""), 0)
 	want(c.remove(), api.UnknownTopicOrPartition)
 
-	spec, described = state.Spec{Partitions: 2, MaxAge: 5 * time.Second, KafkaConfigs: "replicas=1"}, "delete 5000"
+	spec, described = protocol.TopicSpec{Partitions: 2, MaxAge: 5 * time.Second, KafkaConfigs: "replicas=1"}, "delete 5000"
 	want(c.create(2, 1, "retention.ms=5000"), 0)
 	want(c.create(2, 1, "retention.ms=5000"), api.TopicAlreadyExists)
 	want(c.grow(2), api.InvalidPartitions)
@@ -116,7 +117,7 @@ func TestLifeOfATopic(t *testing.T) {
 	described = "compact -1"
 	want(c.alter("cleanup.policy=compact"), 0)
 	want(dry.grow(4), api.PolicyViolation)
-	spec, described = state.Spec{}, ""
+	spec, described = protocol.TopicSpec{}, ""
 	want(c.remove(), 0)
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
@@ -128,7 +129,7 @@ func TestTieringOverridesTheStoredConfigsOfTheFirstRelease(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withTierSite(t, func(t *testing.T, s *tierSite) {
 		const inert = "local.retention.bytes=7 local.retention.ms=5000 remote.storage.enable=false"
-		create := &state.CreateTopic{Name: "orders", Spec: state.Spec{Partitions: 1, KafkaConfigs: inert}}
+		create := &state.CreateTopic{Name: "orders", Spec: protocol.TopicSpec{Partitions: 1, KafkaConfigs: inert}}
 		if _, _, err := s.cluster.Leader().Replica.ProposeAndWait(t.Context(), state.Encode(create)); err != nil {
 			t.Fatal(err)
 		}

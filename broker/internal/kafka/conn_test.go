@@ -20,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -349,7 +350,7 @@ func TestStandbyIsNoBroker(t *testing.T) {
 	suite.Need(t, suite.Full)
 	inBubble(t, brokertest.Options{Nodes: 3}, func(t *testing.T, c *brokertest.Cluster) {
 		standby := c.Followers()[0]
-		mark := state.Encode(&state.SetStandby{Node: standby.ID, Peer: standby.ID})
+		mark := state.Encode(&memberstate.SetStandby{Node: standby.ID, Peer: standby.ID})
 		if _, _, err := c.Leader().Replica.ProposeAndWait(t.Context(), mark); err != nil {
 			t.Fatal(err)
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/client/admin"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -350,7 +350,7 @@ func TestSilentConsumerAndItsGroupExpire(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		want(t, m.describeConsumers().State, "Empty")
 
-		time.Sleep(2 * state.KafkaEmptyGroupTTL)
+		time.Sleep(2 * groupstate.KafkaEmptyGroupTTL)
 		want(t, m.describeConsumers().ErrorCode, api.GroupIDNotFound)
 		want(t, m.beat(m.generation), api.UnknownMemberID)
 	})

@@ -15,7 +15,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -131,7 +131,7 @@ func TestLeaderEpochRisesForAssignedReplicas(t *testing.T) {
 }
 
 // restore replaces the cluster with one from a backup, and lets it grow to three nodes.
-func (w *world) restore(backup []byte, least state.Epoch) state.Epoch {
+func (w *world) restore(backup []byte, least timeline.Epoch) timeline.Epoch {
 	t := w.t
 	for id := range w.Nodes {
 		w.Kill(id)
@@ -169,14 +169,14 @@ func TestRestoreExceedsEveryLeaderEpochOfTheLostTail(t *testing.T) {
 	suite.Need(t, suite.Full)
 	for name, test := range map[string]struct {
 		newBackup bool
-		minEpoch  func(printed state.Epoch) state.Epoch
+		minEpoch  func(printed timeline.Epoch) timeline.Epoch
 	}{
-		"one backup":  {false, func(state.Epoch) state.Epoch { return 0 }},
-		"two backups": {true, func(state.Epoch) state.Epoch { return 0 }},
-		"--min-epoch above the printed epoch": {false, func(printed state.Epoch) state.Epoch {
+		"one backup":  {false, func(timeline.Epoch) timeline.Epoch { return 0 }},
+		"two backups": {true, func(timeline.Epoch) timeline.Epoch { return 0 }},
+		"--min-epoch above the printed epoch": {false, func(printed timeline.Epoch) timeline.Epoch {
 			return max(1_899_999_999, printed) + 1
 		}},
-		"--min-epoch only the first time": {true, func(printed state.Epoch) state.Epoch {
+		"--min-epoch only the first time": {true, func(printed timeline.Epoch) timeline.Epoch {
 			if printed == 0 {
 				return 1_900_000_000
 			}
@@ -199,7 +199,7 @@ func TestRestoreExceedsEveryLeaderEpochOfTheLostTail(t *testing.T) {
 				restored = true
 				client := &epochFollower{world: w, topic: "a"}
 				var backup []byte
-				var printed state.Epoch
+				var printed timeline.Epoch
 				for round := range 2 {
 					w.native = w.Native("ops")
 					if round == 0 || test.newBackup {

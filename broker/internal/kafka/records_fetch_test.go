@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
@@ -371,7 +372,7 @@ func TestOffsetsOfATrimmedPartition(t *testing.T) {
 		store, _, _ := s.Nodes["n1"].Parts()
 		topic, _ := store.Replica.View().Topic("t")
 		_, _, err := store.Replica.ProposeAndWait(t.Context(),
-			state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: topic.Partitions[0], Low: 1}}}))
+			state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: topic.Partitions[0], Low: 1}}}))
 		must(t, err)
 
 		for asked, want := range map[int64][]int64{-1: {4, -1}, -2: {1, -1}, -3: {3, ms[3]}, 0: {1, ms[1]},

@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -68,7 +69,7 @@ func onEveryWayBack(t *testing.T, f func(t *testing.T, w *world, way string)) {
 			inWorld(t, brokertest.Options{Nodes: 3}, func(t *testing.T, w *world) {
 				if way == "standby" {
 					_, _, err := w.Leader().Replica.ProposeAndWait(t.Context(), // cluster join wants an address with a port
-						state.Encode(&state.SetStandby{Node: "n1", Peer: "n1"}))
+						state.Encode(&memberstate.SetStandby{Node: "n1", Peer: "n1"}))
 					want(t, err, nil)
 					tick.Pause(t.Context(), 10*time.Second)
 				}

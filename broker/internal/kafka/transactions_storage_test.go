@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/segmentstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -184,7 +185,7 @@ func TestUndoneRemovalShowsNoAbortedRecord(t *testing.T) {
 		layout := n.Replica.View().Layout()
 		again := layout.Merges[0]
 		again.Output.Generation, again.Removals = layout.Generation+1, nil
-		r, _, err := n.Replica.ProposeAndWait(t.Context(), state.Encode((*state.Merge)(&again)))
+		r, _, err := n.Replica.ProposeAndWait(t.Context(), state.Encode((*segmentstate.Merge)(&again)))
 		want(t, fmt.Sprint(r.Text, err), "<nil>")
 		a := kafkatest.Do[*kmsg.FetchResponse](kafkatest.Dial(t, n, "r"), isolatedFetch("a", 0, 1))
 		want(t, a.Topics[0].Partitions[0].ErrorCode != 0, true)

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -53,11 +53,11 @@ func (o *CommitOrder) Arrive(group string) CommitTurn {
 }
 
 // NotOvertaken returns the offsets in whose partitions no later commit has been stored.
-func (t CommitTurn) NotOvertaken(offsets []state.CommittedOffset) []state.CommittedOffset {
+func (t CommitTurn) NotOvertaken(offsets []groupstate.CommittedOffset) []groupstate.CommittedOffset {
 	t.order.mu.Lock()
 	defer t.order.mu.Unlock()
 
-	isOvertaken := func(o state.CommittedOffset) bool { return t.open.stored[o.Partition] > t.arrival }
+	isOvertaken := func(o groupstate.CommittedOffset) bool { return t.open.stored[o.Partition] > t.arrival }
 	if !slices.ContainsFunc(offsets, isOvertaken) {
 		return offsets
 	}
@@ -65,7 +65,7 @@ func (t CommitTurn) NotOvertaken(offsets []state.CommittedOffset) []state.Commit
 }
 
 // Stored notes that offsets of this commit have been stored.
-func (t CommitTurn) Stored(offsets []state.CommittedOffset) {
+func (t CommitTurn) Stored(offsets []groupstate.CommittedOffset) {
 	t.order.mu.Lock()
 	defer t.order.mu.Unlock()
 

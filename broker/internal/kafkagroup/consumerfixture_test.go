@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -29,7 +30,7 @@ func (f *fixture) setUp(partitions uint32) {
 }
 
 func (f *fixture) createTopic(name topic.Name, partitions uint32) {
-	f.apply(state.Encode(&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: partitions}}))
+	f.apply(state.Encode(&state.CreateTopic{Name: name, Spec: protocol.TopicSpec{Partitions: partitions}}))
 }
 
 func (f *fixture) apply(cmd []byte) {
@@ -159,8 +160,8 @@ func (c *client) commit(epoch int, partition topic.PartitionID) error {
 		return err
 	}
 
-	r, _, err := c.f.replica.apply(state.Encode(&state.CommitOffsets{Group: "g", Generation: generation, Member: c.ID,
-		By: c.Principal, Offsets: []state.CommittedOffset{{Partition: partition}}}))
+	r, _, err := c.f.replica.apply(state.Encode(&groupstate.CommitOffsets{Group: "g", Generation: generation, Member: c.ID,
+		By: c.Principal, Offsets: []groupstate.CommittedOffset{{Partition: partition}}}))
 	if !r.Status.Done() {
 		return errRefused
 	}

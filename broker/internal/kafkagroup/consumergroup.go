@@ -7,6 +7,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 )
 
 // sessionsAfterFailover is how many session timeouts a member has to find a new leader. If the old one has fallen
@@ -43,7 +45,7 @@ type consumerGroup struct {
 // loadConsumers gives the group the consumer protocol.
 func (g *group) loadConsumers() {
 	g.phase = Stable
-	g.protocolType = state.ConsumerProtocol
+	g.protocolType = groupstate.ConsumerProtocol
 	g.consumers = &consumerGroup{group: g, partitionBytes: map[string]int{}}
 	g.consumers.reload()
 
@@ -65,12 +67,12 @@ func (g *consumerGroup) reload() {
 
 	view := g.coordinator.replica.View()
 	stored, ok := view.KafkaGroup(g.name)
-	if !ok || stored.Type != state.KafkaConsumerGroup {
-		stored = &state.KafkaGroup{}
+	if !ok || stored.Type != groupstate.KafkaConsumerGroup {
+		stored = &groupstate.KafkaGroup{}
 	}
 
 	for _, info := range stored.Members {
-		m := g.newMember(info, state.ConsumerProtocol)
+		m := g.newMember(info, groupstate.ConsumerProtocol)
 		m.revokingSince = time.Now()
 		if old := known[m.ID]; old != nil {
 			m.expires = old.expires
@@ -176,7 +178,7 @@ func (g *consumerGroup) save(ctx context.Context) error {
 	g.prolong(max(0, time.Since(began)-reconcilingInterval))
 
 	g.inDoubt = err != nil
-	if err != nil || r.Status == state.StatusFenced || r.Status == state.StatusConflict {
+	if err != nil || r.Status == apply.StatusFenced || r.Status == apply.StatusConflict {
 		return ErrNotCoordinator // Clients then repeat their heartbeats with all fields.
 	}
 	if fail := apierror.FromResult(&r); fail != nil {
@@ -202,8 +204,8 @@ func (g *consumerGroup) save(ctx context.Context) error {
 }
 
 // changes returns the command that stores the group, or nil if it is stored already.
-func (g *consumerGroup) changes() *state.ChangeConsumers {
-	cmd := &state.ChangeConsumers{Group: g.name, Revision: g.revision, Epoch: g.generation, Assignor: g.protocol,
+func (g *consumerGroup) changes() *groupstate.ChangeConsumers {
+	cmd := &groupstate.ChangeConsumers{Group: g.name, Revision: g.revision, Epoch: g.generation, Assignor: g.protocol,
 		By: g.creator}
 	for _, m := range g.members {
 		if m.unsaved {

@@ -13,6 +13,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -228,7 +231,7 @@ func TestWriteWithUnknownOutcomeIsSettled(t *testing.T) {
 		f.want(a.beat(), nil)
 
 		r, _, err := f.replica.apply(*f.replica.lastFailed.Load())
-		if r.Status != state.StatusFenced {
+		if r.Status != apply.StatusFenced {
 			f.Errorf("the late removal got %s and %v, want it to be fenced", r.Status, err)
 		}
 	})
@@ -309,7 +312,7 @@ func TestAssignmentFollowsTopicsAndRights(t *testing.T) {
 
 		f.createTopic("u1", 1)
 		f.createTopic("u2", 1)
-		f.apply(state.Encode(&state.AlterTopic{Name: "t", Spec: state.Spec{Partitions: 8}}))
+		f.apply(state.Encode(&state.AlterTopic{Name: "t", Spec: protocol.TopicSpec{Partitions: 8}}))
 		f.want(a.beat(), nil)
 		a.wantUsing(10)
 
@@ -324,13 +327,13 @@ func TestAssignmentFollowsTopicsAndRights(t *testing.T) {
 		a.wantUsing(3)
 
 		f.denied.Store(topic.Name("u1"), true)
-		f.apply(state.Encode(&state.SetPolicy{Document: []byte("without u1")}))
+		f.apply(state.Encode(&policystate.SetPolicy{Document: []byte("without u1")}))
 		f.run(20*time.Second, a)
 		a.wantUsing(2)
 
 		// A member cannot keep a forbidden topic for its whole rebalance timeout.
 		f.denied.Store(topic.Name("u2"), true)
-		f.apply(state.Encode(&state.SetPolicy{Expect: 1, Document: []byte("without u2")}))
+		f.apply(state.Encode(&policystate.SetPolicy{Expect: 1, Document: []byte("without u2")}))
 		f.run(6 * time.Second)
 		f.want(a.beat(), nil)
 		a.Owned = nil
@@ -380,7 +383,7 @@ func TestGroupHasOneProtocolAtATime(t *testing.T) {
 		f.want(f.Heartbeat("g", c.MemberRef), kafkagroup.ErrUnknownMember)
 
 		f.want(c.restartAt(kafkagroup.LeaveEpoch), nil)
-		if d := f.describe(); d.Phase != kafkagroup.Empty || d.Type != state.KafkaConsumerGroup {
+		if d := f.describe(); d.Phase != kafkagroup.Empty || d.Type != groupstate.KafkaConsumerGroup {
 			f.Errorf("got a %s group that is %s, want an empty consumer group", d.Type, d.Phase)
 		}
 
@@ -428,10 +431,10 @@ func (f *fixture) beatTogether(clients []*client) []error {
 
 func TestLargestGroupFormsWithFewWrites(t *testing.T) {
 	inBubble(t, func(f *fixture) {
-		f.setUp(state.KafkaMembersMax)
+		f.setUp(groupstate.KafkaMembersMax)
 		before := f.replica.View().Applied()
 		var clients []*client
-		for i := range state.KafkaMembersMax {
+		for i := range groupstate.KafkaMembersMax {
 			clients = append(clients, f.client(fmt.Sprint(i), ""))
 		}
 
@@ -464,15 +467,15 @@ func TestLimitRefusesOnlyTheConsumerThatExceedsIt(t *testing.T) {
 			f.want(errors.Join(a.restartAt(kafkagroup.LeaveEpoch), b.restartAt(kafkagroup.LeaveEpoch)), nil)
 		}
 
-		f.wantCode(f.client(strings.Repeat("x", state.KafkaNameBytesMax+1), "").beat(), protocol.CodeInvalid)
+		f.wantCode(f.client(strings.Repeat("x", groupstate.KafkaNameBytesMax+1), "").beat(), protocol.CodeInvalid)
 
 		greedy := f.client("greedy", "")
-		greedy.Names = slices.Repeat(greedy.Names, state.KafkaSubscribedMax+1)
+		greedy.Names = slices.Repeat(greedy.Names, groupstate.KafkaSubscribedMax+1)
 		f.wantCode(greedy.beat(), protocol.CodeLimit)
 	}
 
 	t.Run("memory of the leader", func(t *testing.T) { withMemory(t, 20_000, test) })
-	t.Run("replicated state", func(t *testing.T) { withLimits(t, state.Limits{OneGroupBytes: 10_000}, 100_000, test) })
+	t.Run("replicated state", func(t *testing.T) { withLimits(t, apply.Limits{OneGroupBytes: 10_000}, 100_000, test) })
 }
 
 func TestRandomFaultsNeverGiveAPartitionTwoOwners(t *testing.T) {

@@ -10,6 +10,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/loglimit"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -21,7 +23,7 @@ const expireEvery = 10 * time.Minute
 type Replica interface {
 	View() *state.View
 	LogTimeMs() int64
-	ProposeUnlessRefused(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	ProposeUnlessRefused(ctx context.Context, cmd []byte) (apply.Result, uint64, error)
 }
 
 // Allowed reports whether an identity may still be a member of a group and read these topics. chain has the member's
@@ -105,7 +107,7 @@ func (c *Coordinator) expireOffsets(ctx context.Context) {
 		if offsets, whole := view.Expired(g, c.replica.LogTimeMs()); !whole && len(offsets) == 0 {
 			continue
 		}
-		cmd := state.Encode(&state.DeleteKafkaGroup{Group: g.Name, OnlyExpired: true})
+		cmd := state.Encode(&groupstate.DeleteKafkaGroup{Group: g.Name, OnlyExpired: true})
 		if _, _, err := c.replica.ProposeUnlessRefused(ctx, cmd); err != nil {
 			return // the next round tries again
 		}

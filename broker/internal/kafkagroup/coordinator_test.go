@@ -8,7 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -23,7 +23,7 @@ func TestSessionTimeout(t *testing.T) {
 		f.want(errors.Join(b.commit(), b.join(), b.sync()), nil)
 		f.pass(sessionTimeout)
 		f.wantGroup(kafkagroup.Empty, 4, 0)
-		time.Sleep(2 * state.KafkaEmptyGroupTTL)
+		time.Sleep(2 * groupstate.KafkaEmptyGroupTTL)
 		f.wantGroup(kafkagroup.Dead, 0, 0)
 	})
 }
@@ -63,7 +63,7 @@ func TestJoinAgain(t *testing.T) {
 		f.want(b.join(), nil)
 		f.wantGroup(kafkagroup.Stable, 2, 2)
 		old := *b
-		b.Protocols = []state.KafkaProtocol{{Name: "range", Metadata: []byte("fewer partitions")}}
+		b.Protocols = []groupstate.KafkaProtocol{{Name: "range", Metadata: []byte("fewer partitions")}}
 		f.want(b.join(), errWaiting)
 		f.want(errors.Join(a.join(), b.poll()), nil)
 		f.want(old.commit(), kafkagroup.ErrGeneration)
@@ -206,7 +206,7 @@ func TestKafkaMembersAreLimited(t *testing.T) {
 			c.Principal = who
 			c.TwoSteps = true
 			c.Protocols[0].Metadata = make([]byte, metadataBytes)
-			for ; n <= state.KafkaMembersMax; n++ {
+			for ; n <= groupstate.KafkaMembersMax; n++ {
 				if _, err := f.Join(f.Context(), topic.Name(fmt.Sprint(who, n%groups)), c.Join); apierror.As(err) != nil {
 					break
 				}

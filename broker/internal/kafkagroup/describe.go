@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -28,7 +28,7 @@ const (
 type Description struct {
 	Name  topic.Name
 	Phase Phase
-	state.KafkaGeneration
+	groupstate.KafkaGeneration
 
 	// Targets has the partitions that each member of the consumer protocol should have, by member id; read-only.
 	Targets map[string][]topic.PartitionID

@@ -15,6 +15,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -34,11 +36,11 @@ type replica struct {
 
 func (*replica) LogTimeMs() int64 { return time.Now().UnixMilli() }
 
-func (r *replica) ProposeUnlessRefused(_ context.Context, cmd []byte) (state.Result, uint64, error) {
+func (r *replica) ProposeUnlessRefused(_ context.Context, cmd []byte) (apply.Result, uint64, error) {
 	time.Sleep(time.Duration(r.delay.Load()))
 	if r.broken.Load() {
 		r.lastFailed.Store(&cmd)
-		return state.Result{}, 0, errors.New("no quorum")
+		return apply.Result{}, 0, errors.New("no quorum")
 	}
 
 	overtake := r.overtake.Swap(nil)
@@ -48,16 +50,16 @@ func (r *replica) ProposeUnlessRefused(_ context.Context, cmd []byte) (state.Res
 
 	result, index, err := r.apply(cmd)
 	if r.losesResults.Load() {
-		return state.Result{}, 0, errors.New("timeout")
+		return apply.Result{}, 0, errors.New("timeout")
 	}
 
 	return result, index, err
 }
 
-func (r *replica) apply(cmd []byte) (state.Result, uint64, error) {
+func (r *replica) apply(cmd []byte) (apply.Result, uint64, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var e state.Effects
+	var e apply.Effects
 	err := r.Apply(r.View().Applied()+1, state.AppendCommand(state.AppendEntryHeader(nil, r.LogTimeMs()), cmd), &e)
 	return e.Results[0], r.View().Applied(), err
 }
@@ -111,10 +113,10 @@ func (f *fixture) allowed(principal string, chain []byte, _ topic.Name, topics i
 func inBubble(t *testing.T, test func(f *fixture)) { withMemory(t, 0, test) }
 
 func withMemory(t *testing.T, memberBytes int, test func(f *fixture)) {
-	withLimits(t, state.Limits{}, memberBytes, test)
+	withLimits(t, apply.Limits{}, memberBytes, test)
 }
 
-func withLimits(t *testing.T, limits state.Limits, memberBytes int, test func(f *fixture)) {
+func withLimits(t *testing.T, limits apply.Limits, memberBytes int, test func(f *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{T: t, replica: &replica{Machine: state.New(limits)}}
 		f.Coordinator = kafkagroup.New(f.replica, f.allowed, f.mayAssign, memberBytes, func() { f.postponed.Add(1) },
@@ -187,7 +189,7 @@ func (f *fixture) consumer(instance string, protocols ...string) *consumer {
 	c.SessionTimeoutMs = uint32(sessionTimeout.Milliseconds())
 	c.RebalanceTimeoutMs = uint32(rebalanceTimeout.Milliseconds())
 	for _, name := range protocols {
-		c.Protocols = append(c.Protocols, state.KafkaProtocol{Name: name})
+		c.Protocols = append(c.Protocols, groupstate.KafkaProtocol{Name: name})
 	}
 	return c
 }
@@ -243,7 +245,7 @@ func (c *consumer) commit() error {
 		return err
 	}
 	r, _, err := c.f.replica.ProposeUnlessRefused(c.f.Context(), state.Encode(
-		&state.CommitOffsets{Group: "g", Generation: generation, Member: c.ID, By: c.Principal}))
+		&groupstate.CommitOffsets{Group: "g", Generation: generation, Member: c.ID, By: c.Principal}))
 	if !r.Status.Done() {
 		return errors.New(r.Text)
 	}

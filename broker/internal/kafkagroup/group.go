@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -92,7 +93,7 @@ func (g *group) serve(ctx context.Context, c call) {
 	g.removeHoldersOfReplacedTopics(ctx)
 	c.done <- c.run(ctx, g)
 
-	for range state.KafkaMembersMax {
+	for range groupstate.KafkaMembersMax {
 		if g.consumers == nil || len(g.consumers.queue) == 0 {
 			return
 		}
@@ -123,9 +124,9 @@ func (g *group) load() {
 	g.allHeldSeen = false
 	stored, ok := g.stored()
 	if !ok {
-		stored = &state.KafkaGroup{}
+		stored = &groupstate.KafkaGroup{}
 	}
-	if stored.Type == state.KafkaConsumerGroup && len(stored.Members) > 0 {
+	if stored.Type == groupstate.KafkaConsumerGroup && len(stored.Members) > 0 {
 		g.loadConsumers()
 		return
 	}
@@ -136,7 +137,7 @@ func (g *group) load() {
 	for _, info := range stored.Members {
 		m := g.newMember(info, stored.ProtocolType)
 		m.inherited = true
-		if stored.ProtocolType == state.ConsumerProtocol {
+		if stored.ProtocolType == groupstate.ConsumerProtocol {
 			m.held = heldTopics{assignment: info.Assignment, newestMs: stored.ChangedMs}
 		}
 		g.phase = Stable
@@ -154,13 +155,13 @@ func (g *group) end() {
 	close(g.ended)
 }
 
-func (g *group) stored() (*state.KafkaGroup, bool) {
+func (g *group) stored() (*groupstate.KafkaGroup, bool) {
 	return g.coordinator.replica.View().KafkaGroup(g.name)
 }
 
 // snapshot returns the current members, which other goroutines may read.
-func (g *group) snapshot() state.KafkaGeneration {
-	s := state.KafkaGeneration{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol}
+func (g *group) snapshot() groupstate.KafkaGeneration {
+	s := groupstate.KafkaGeneration{Generation: g.generation, ProtocolType: g.protocolType, Protocol: g.protocol}
 	for _, m := range g.members {
 		s.Members = append(s.Members, m.KafkaMember)
 	}
@@ -168,9 +169,9 @@ func (g *group) snapshot() state.KafkaGeneration {
 }
 
 // store writes a generation to the log. Heartbeats wait meanwhile, so that time does not count against the members.
-func (g *group) store(ctx context.Context, s state.KafkaGeneration, by string) error {
-	set := state.SetGeneration{Group: g.name, KafkaGeneration: s, By: by}
-	cmd := state.Encode(&state.SetCheckedGeneration{SetGeneration: set, CheckedMs: g.checkedMs})
+func (g *group) store(ctx context.Context, s groupstate.KafkaGeneration, by string) error {
+	set := groupstate.SetGeneration{Group: g.name, KafkaGeneration: s, By: by}
+	cmd := state.Encode(&groupstate.SetCheckedGeneration{SetGeneration: set, CheckedMs: g.checkedMs})
 
 	began := time.Now()
 	r, _, err := g.coordinator.replica.ProposeUnlessRefused(ctx, cmd)

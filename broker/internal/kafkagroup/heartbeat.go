@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -115,7 +115,7 @@ func (g *group) enqueue(ctx context.Context, h *heartbeat) error {
 		if h.Generation != JoinEpoch {
 			return ErrUnknownMember
 		}
-		if err := g.changeProtocol(ctx, state.KafkaConsumerGroup, h.MemberRef); err != nil {
+		if err := g.changeProtocol(ctx, groupstate.KafkaConsumerGroup, h.MemberRef); err != nil {
 			return err
 		}
 
@@ -183,13 +183,13 @@ func (g *consumerGroup) acceptJoin(h *heartbeat) (*member, error) {
 		return nil, err
 	}
 
-	info := h.applyTo(state.KafkaMember{ID: h.ID, InstanceID: h.InstanceID, Principal: h.Principal, Host: h.Host})
-	info.ClientID = strings.Clone(codec.CutText(h.ClientID, state.KafkaNameBytesMax))
-	if err := g.checkRoom(&info, state.ConsumerProtocol, old); err != nil {
+	info := h.applyTo(groupstate.KafkaMember{ID: h.ID, InstanceID: h.InstanceID, Principal: h.Principal, Host: h.Host})
+	info.ClientID = strings.Clone(codec.CutText(h.ClientID, groupstate.KafkaNameBytesMax))
+	if err := g.checkRoom(&info, groupstate.ConsumerProtocol, old); err != nil {
 		return nil, err
 	}
 
-	m := g.newMember(info, state.ConsumerProtocol)
+	m := g.newMember(info, groupstate.ConsumerProtocol)
 	m.regexSince = time.Now()
 	m.unsaved = true
 	g.members = append(g.members, m)
@@ -237,7 +237,7 @@ func (g *consumerGroup) predecessor(ref MemberRef) (old *member, _ error) {
 }
 
 // applyTo returns a member with the changes that the heartbeat asks for.
-func (h *heartbeat) applyTo(info state.KafkaMember) state.KafkaMember {
+func (h *heartbeat) applyTo(info groupstate.KafkaMember) groupstate.KafkaMember {
 	info.Chain = h.Chain // After a renewal, revoking the old certificate must not remove the member.
 	info.Regex = *cmp.Or(h.Regex, &info.Regex)
 	info.Assignor = *cmp.Or(h.Assignor, &info.Assignor)
@@ -254,13 +254,13 @@ func (h *heartbeat) applyTo(info state.KafkaMember) state.KafkaMember {
 }
 
 // change updates a member with the result of applyTo. Most heartbeats change nothing, and cause no write.
-func (g *consumerGroup) change(m *member, info state.KafkaMember) error {
+func (g *consumerGroup) change(m *member, info groupstate.KafkaMember) error {
 	keepsTarget := sameInput(&m.KafkaMember, &info)
 	sameTimeouts := m.SessionTimeoutMs == info.SessionTimeoutMs && m.RebalanceTimeoutMs == info.RebalanceTimeoutMs
 	if keepsTarget && sameTimeouts && m.Rack == info.Rack && slices.Equal(m.Chain, info.Chain) {
 		return nil
 	}
-	if err := g.checkRoom(&info, state.ConsumerProtocol, m); err != nil {
+	if err := g.checkRoom(&info, groupstate.ConsumerProtocol, m); err != nil {
 		return err
 	}
 	if !g.coordinator.rewrites.allows(&info) {
@@ -280,7 +280,7 @@ func (g *consumerGroup) change(m *member, info state.KafkaMember) error {
 }
 
 // sameInput reports whether two members ask for the same topics and the same assignor.
-func sameInput(a, b *state.KafkaMember) bool {
+func sameInput(a, b *groupstate.KafkaMember) bool {
 	return a.Regex == b.Regex && a.Assignor == b.Assignor && slices.Equal(a.Subscribed, b.Subscribed)
 }
 
@@ -296,7 +296,7 @@ func (g *group) checkEpoch(ref MemberRef) error {
 
 // CheckEpoch fails with ErrStaleEpoch unless a member may fetch or commit offsets at an epoch. An older epoch passes,
 // because the request may have crossed a heartbeat. For a commit, the state machine then checks each partition.
-func CheckEpoch(m *state.KafkaMember, epoch int) error {
+func CheckEpoch(m *groupstate.KafkaMember, epoch int) error {
 	if m.Away || epoch < 0 || epoch > m.Epoch {
 		return ErrStaleEpoch
 	}

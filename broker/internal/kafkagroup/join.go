@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -21,8 +21,8 @@ const idPrefixBytes = 200
 // Join asks to become a member, or to take part in a rebalance. The coordinator keeps the slice of protocols, so the
 // caller must not reuse it.
 type Join struct {
-	state.KafkaMember // a new member has no ID
-	ProtocolType      string
+	groupstate.KafkaMember // a new member has no ID
+	ProtocolType           string
 
 	// TwoSteps says that the client understands ErrMemberIDRequired: it first gets an id, and then joins with it. A
 	// repeated join then adds no second member.
@@ -54,7 +54,7 @@ func (c *Coordinator) Join(ctx context.Context, name topic.Name, j Join) (Member
 		return Membership{}, err
 	}
 
-	j.ClientID = strings.Clone(codec.CutText(j.ClientID, state.KafkaNameBytesMax))
+	j.ClientID = strings.Clone(codec.CutText(j.ClientID, groupstate.KafkaNameBytesMax))
 	j.RebalanceTimeoutMs = cmp.Or(j.RebalanceTimeoutMs, j.SessionTimeoutMs)
 
 	waiting := make(chan answer, 1)
@@ -73,7 +73,7 @@ func (c *Coordinator) Join(ctx context.Context, name topic.Name, j Join) (Member
 func (g *group) join(ctx context.Context, j Join, waiting chan answer) error {
 	ref := MemberRef{Principal: j.Principal, ID: j.ID, InstanceID: j.InstanceID}
 	if g.consumers != nil {
-		if err := g.changeProtocol(ctx, state.KafkaClassicGroup, ref); err != nil {
+		if err := g.changeProtocol(ctx, groupstate.KafkaClassicGroup, ref); err != nil {
 			return err
 		}
 	}
@@ -113,7 +113,7 @@ func (g *group) join(ctx context.Context, j Join, waiting chan answer) error {
 
 // admit checks protocols and limits, and creates the group. old is the member that joins again, or nil.
 func (g *group) admit(ctx context.Context, j *Join, old *member) error {
-	common := func(p state.KafkaProtocol) bool { return g.allSupport(p.Name, old) }
+	common := func(p groupstate.KafkaProtocol) bool { return g.allSupport(p.Name, old) }
 	if len(g.members) > 0 && j.ProtocolType != g.protocolType || !slices.ContainsFunc(j.Protocols, common) {
 		return ErrProtocol
 	}
@@ -124,7 +124,7 @@ func (g *group) admit(ctx context.Context, j *Join, old *member) error {
 		return nil
 	}
 
-	err := g.store(ctx, state.KafkaGeneration{ProtocolType: j.ProtocolType}, j.Principal)
+	err := g.store(ctx, groupstate.KafkaGeneration{ProtocolType: j.ProtocolType}, j.Principal)
 	if err == nil {
 		j.Created()
 	}
@@ -153,7 +153,7 @@ func (g *group) add(j *Join, waiting chan answer) {
 // rejoin starts a rebalance, unless the member has only missed the answer to its last join. The leader of a stable
 // group always gets a rebalance: it may have seen new partitions, for example.
 func (g *group) rejoin(m *member, j *Join, waiting chan answer) {
-	same := slices.EqualFunc(m.Protocols, j.Protocols, func(a, b state.KafkaProtocol) bool {
+	same := slices.EqualFunc(m.Protocols, j.Protocols, func(a, b groupstate.KafkaProtocol) bool {
 		return a.Name == b.Name && bytes.Equal(a.Metadata, b.Metadata)
 	})
 	j.InstanceID = m.InstanceID

@@ -11,7 +11,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup/assignor"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -96,18 +96,18 @@ func (j *Join) Check() error {
 		return ErrSessionTimeout
 	case j.ProtocolType == "" || len(j.Protocols) == 0:
 		return ErrProtocol
-	case len(j.Protocols) > state.KafkaProtocolsMax:
-		return limitReached(state.KafkaProtocolsMax, "protocols of a member")
-	case j.MetadataBytes() > state.KafkaMemberBytesMax:
-		return limitReached(state.KafkaMemberBytesMax, "bytes of metadata of a member")
+	case len(j.Protocols) > groupstate.KafkaProtocolsMax:
+		return limitReached(groupstate.KafkaProtocolsMax, "protocols of a member")
+	case j.MetadataBytes() > groupstate.KafkaMemberBytesMax:
+		return limitReached(groupstate.KafkaMemberBytesMax, "bytes of metadata of a member")
 	case subscribed > memberNamesMax:
 		return limitReached(memberNamesMax, "subscribed topics of a member, counted once for each of its assignors")
-	case len(j.Chain) > state.KafkaChainBytesMax:
-		return limitReached(state.KafkaChainBytesMax, "bytes of certificates of a member")
+	case len(j.Chain) > groupstate.KafkaChainBytesMax:
+		return limitReached(groupstate.KafkaChainBytesMax, "bytes of certificates of a member")
 	case invalidName(j.InstanceID) || invalidName(j.ProtocolType) ||
-		slices.ContainsFunc(j.Protocols, func(p state.KafkaProtocol) bool { return invalidName(p.Name) }):
+		slices.ContainsFunc(j.Protocols, func(p groupstate.KafkaProtocol) bool { return invalidName(p.Name) }):
 		return apierror.Invalid("instance ids and names of protocols must be UTF-8 of at most %d bytes",
-			state.KafkaNameBytesMax)
+			groupstate.KafkaNameBytesMax)
 	}
 
 	return nil
@@ -120,24 +120,24 @@ func (h *ConsumerHeartbeat) Check() error {
 		return ErrSessionTimeout
 	case h.Assignor != nil && !assignor.Known(*h.Assignor):
 		return ErrAssignor
-	case len(h.Names) > state.KafkaSubscribedMax:
-		return limitReached(state.KafkaSubscribedMax, "subscribed topics of a member")
-	case len(h.Chain) > state.KafkaChainBytesMax:
-		return limitReached(state.KafkaChainBytesMax, "bytes of certificates of a member")
+	case len(h.Names) > groupstate.KafkaSubscribedMax:
+		return limitReached(groupstate.KafkaSubscribedMax, "subscribed topics of a member")
+	case len(h.Chain) > groupstate.KafkaChainBytesMax:
+		return limitReached(groupstate.KafkaChainBytesMax, "bytes of certificates of a member")
 	case invalidName(h.ID) || invalidName(h.InstanceID) || h.Rack != nil && invalidName(*h.Rack):
 		return apierror.Invalid("member ids, instance ids and racks must be UTF-8 of at most %d bytes",
-			state.KafkaNameBytesMax)
+			groupstate.KafkaNameBytesMax)
 	}
 
 	return nil
 }
 
 func invalidName(name string) bool {
-	return len(name) > state.KafkaNameBytesMax || !utf8.ValidString(name)
+	return len(name) > groupstate.KafkaNameBytesMax || !utf8.ValidString(name)
 }
 
 // countedBytes is the memory that counts against a member's identity. For its partitions, see chargePartitions.
-func countedBytes(info state.KafkaMember, protocolType string) int {
+func countedBytes(info groupstate.KafkaMember, protocolType string) int {
 	subscribed, _ := info.NameCounts(protocolType)
 
 	info.Assignment = nil
@@ -147,12 +147,12 @@ func countedBytes(info state.KafkaMember, protocolType string) int {
 }
 
 // checkRoom checks that a member fits in place of old, which is nil for a new member.
-func (g *group) checkRoom(info *state.KafkaMember, protocolType string, old *member) error {
+func (g *group) checkRoom(info *groupstate.KafkaMember, protocolType string, old *member) error {
 	growth := countedBytes(*info, protocolType)
 	if old != nil {
 		growth -= old.bytes
-	} else if len(g.members)+len(g.pending) >= state.KafkaMembersMax {
-		return limitReached(state.KafkaMembersMax, "members of a group")
+	} else if len(g.members)+len(g.pending) >= groupstate.KafkaMembersMax {
+		return limitReached(groupstate.KafkaMembersMax, "members of a group")
 	}
 
 	return g.checkGrowth(info.Principal, growth, false)
@@ -160,7 +160,7 @@ func (g *group) checkRoom(info *state.KafkaMember, protocolType string, old *mem
 
 // checkAssignedNames checks that the assignments of a generation have no more names than its members have paid for.
 // That always holds if they get only topics that they subscribe to, so a group that has room for its members can work.
-func checkAssignedNames(next *state.KafkaGeneration) error {
+func checkAssignedNames(next *groupstate.KafkaGeneration) error {
 	paid, used := 0, 0
 	for _, m := range next.Members {
 		_, assigned := m.NameCounts(next.ProtocolType)

@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -98,7 +98,7 @@ func (c *consumer) assign(assignment []byte) error {
 func TestAssignmentsHaveRoomForTheSubscribedNames(t *testing.T) {
 	inBubble(t, func(f *fixture) {
 		a, b := f.stable("", "b")
-		large := []state.KafkaProtocol{{Name: "range", Metadata: shortNames(100_000)}}
+		large := []groupstate.KafkaProtocol{{Name: "range", Metadata: shortNames(100_000)}}
 		a.Protocols = large
 		b.Protocols = large
 
@@ -125,7 +125,7 @@ func TestAssignmentsHaveRoomForTheSubscribedNames(t *testing.T) {
 func TestMembersCountWhileTheyAreStored(t *testing.T) {
 	inBubble(t, func(f *fixture) {
 		a, b := f.stable("", "")
-		b.Protocols = []state.KafkaProtocol{{Name: "range", Metadata: shortNames(100_000)}}
+		b.Protocols = []groupstate.KafkaProtocol{{Name: "range", Metadata: shortNames(100_000)}}
 		f.want(b.join(), errWaiting)
 		f.want(errors.Join(a.join(), b.poll(), a.sync()), nil)
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -20,10 +20,10 @@ type MemberRef struct {
 
 // Membership is what a member learns from a join or a sync.
 type Membership struct {
-	state.KafkaGeneration // Members is set only for the group leader, after a join.
-	MemberID, LeaderID    string
-	Assignment            []byte
-	Assigned              bool // The group leader must not assign again.
+	groupstate.KafkaGeneration // Members is set only for the group leader, after a join.
+	MemberID, LeaderID         string
+	Assignment                 []byte
+	Assigned                   bool // The group leader must not assign again.
 }
 
 type answer struct {
@@ -32,7 +32,7 @@ type answer struct {
 }
 
 type member struct {
-	state.KafkaMember
+	groupstate.KafkaMember
 	protocolType string // that of the group, unless the member is pending
 	inherited    bool   // It has joined under an earlier leader, and may have asked that one for its offsets.
 
@@ -50,14 +50,14 @@ type member struct {
 	regexSince   time.Time // when it chose its expression; zero if that was loaded with the member
 }
 
-func (g *group) newMember(info state.KafkaMember, protocolType string) *member {
+func (g *group) newMember(info groupstate.KafkaMember, protocolType string) *member {
 	m := &member{protocolType: protocolType}
 	g.update(m, info)
 	return m
 }
 
 // update replaces what is known about a member.
-func (g *group) update(m *member, info state.KafkaMember) {
+func (g *group) update(m *member, info groupstate.KafkaMember) {
 	bytes := countedBytes(info, m.protocolType)
 	g.coordinator.memory.add(info.Principal, bytes-m.bytes)
 	m.KafkaMember = info
@@ -148,7 +148,7 @@ func (g *group) current(ref MemberRef) (*member, error) {
 	}
 
 	// The member has a new certificate. Remember that one, so that revoking the old one does not remove the member.
-	if info := m.KafkaMember; !slices.Equal(info.Chain, ref.Chain) && len(ref.Chain) <= state.KafkaChainBytesMax {
+	if info := m.KafkaMember; !slices.Equal(info.Chain, ref.Chain) && len(ref.Chain) <= groupstate.KafkaChainBytesMax {
 		info.Chain = ref.Chain
 		if g.checkRoom(&info, m.protocolType, m) == nil {
 			g.update(m, info)
@@ -207,9 +207,10 @@ func (c *Coordinator) Leave(name topic.Name, ref MemberRef) (owner string, err e
 	return owner, err
 }
 
-// CommitGeneration checks that a member may commit offsets now, and returns the generation for state.CommitOffsets.
-// Until the assignments of the member's generation are stored, that is an earlier generation. As in Kafka, only a
-// transaction may commit while the group waits for assignments. In the consumer protocol, it is the epoch of ref.
+// CommitGeneration checks that a member may commit offsets now, and returns the generation for
+// groupstate.CommitOffsets. Until the assignments of the member's generation are stored, that is an earlier generation.
+// As in Kafka, only a transaction may commit while the group waits for assignments. In the consumer protocol, it is the
+// epoch of ref.
 func (c *Coordinator) CommitGeneration(name topic.Name, ref MemberRef, transaction bool) (generation int, err error) {
 	err = c.do(name, func(_ context.Context, g *group) error {
 		if g.consumers != nil {

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 )
 
 const (
@@ -22,20 +22,20 @@ const (
 )
 
 // groupType returns the protocol of the members. An empty group has that of its last members.
-func (g *group) groupType() state.KafkaGroupType {
+func (g *group) groupType() groupstate.KafkaGroupType {
 	if g.consumers != nil {
-		return state.KafkaConsumerGroup
+		return groupstate.KafkaConsumerGroup
 	}
 	if stored, ok := g.stored(); ok && g.phase == Empty {
 		return stored.Type
 	}
 
-	return state.KafkaClassicGroup
+	return groupstate.KafkaClassicGroup
 }
 
 // changeProtocol frees the group for a consumer that wants another protocol than the members have. It fails with
 // ErrOtherProtocol until they have left. Pending members do not count.
-func (g *group) changeProtocol(ctx context.Context, wanted state.KafkaGroupType, ref MemberRef) error {
+func (g *group) changeProtocol(ctx context.Context, wanted groupstate.KafkaGroupType, ref MemberRef) error {
 	// A stopped static member stays for its whole session, but it cannot come back if it has changed its protocol.
 	allAway := !slices.ContainsFunc(g.members, func(m *member) bool { return !m.Away })
 	removed := g.remove(ErrUnknownMember, func(m *member) bool {

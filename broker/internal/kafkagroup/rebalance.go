@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -104,7 +104,7 @@ func (g *group) vote() (winner string) {
 	}
 
 	for _, m := range g.members {
-		if i := slices.IndexFunc(m.Protocols, func(p state.KafkaProtocol) bool { return common[p.Name] }); i >= 0 {
+		if i := slices.IndexFunc(m.Protocols, func(p groupstate.KafkaProtocol) bool { return common[p.Name] }); i >= 0 {
 			name := m.Protocols[i].Name
 			votes[name]++
 			if votes[name] > votes[winner] {
@@ -189,8 +189,8 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 	for i := range next.Members {
 		m := &next.Members[i]
 		m.Assignment = s.Assignments[m.ID]
-		if len(m.Assignment) > state.KafkaMemberBytesMax {
-			return limitReached(state.KafkaMemberBytesMax, "bytes in the assignment of a member")
+		if len(m.Assignment) > groupstate.KafkaMemberBytesMax {
+			return limitReached(groupstate.KafkaMemberBytesMax, "bytes in the assignment of a member")
 		}
 	}
 
@@ -209,7 +209,7 @@ func (g *group) assign(ctx context.Context, s Sync) error {
 	g.phase = Stable
 	for _, m := range g.members {
 		m.Assignment = bytes.Clone(s.Assignments[m.ID])
-		if g.protocolType == state.ConsumerProtocol { // The assignments of other protocols only look like names.
+		if g.protocolType == groupstate.ConsumerProtocol { // The assignments of other protocols only look like names.
 			m.held = m.held.after(m.Assignment, view, g.checkedMs)
 		}
 		m.reply(g.answerFor(m))

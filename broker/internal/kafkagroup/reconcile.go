@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -91,18 +91,18 @@ func (g *consumerGroup) grant(m *member) {
 	owned := slices.Clone(m.Owned)
 	for _, id := range m.target {
 		if !taken[id] {
-			owned = append(owned, state.OwnedPartition{ID: id, Epoch: m.Epoch})
+			owned = append(owned, groupstate.OwnedPartition{ID: id, Epoch: m.Epoch})
 			m.unsaved = true
 		}
 	}
 
-	slices.SortFunc(owned, func(a, b state.OwnedPartition) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortFunc(owned, func(a, b groupstate.OwnedPartition) int { return cmp.Compare(a.ID, b.ID) })
 	m.Owned = owned
 }
 
 // release frees the matching partitions of a member. It raises the member's epoch, so that a late commit cannot
 // overwrite an offset of the next owner.
-func (g *consumerGroup) release(m *member, match func(state.OwnedPartition) bool) {
+func (g *consumerGroup) release(m *member, match func(groupstate.OwnedPartition) bool) {
 	if !slices.ContainsFunc(m.Owned, match) {
 		return
 	}
@@ -218,13 +218,13 @@ func (m *member) beginRevoking() {
 	m.unsaved = true
 }
 
-func (m *member) mustGiveUp(p state.OwnedPartition) bool {
+func (m *member) mustGiveUp(p groupstate.OwnedPartition) bool {
 	return p.Revoking || !contains(m.target, p.ID)
 }
 
 func (m *member) revoking() bool { return slices.ContainsFunc(m.Owned, isRevoking) }
 
-func isRevoking(p state.OwnedPartition) bool { return p.Revoking }
+func isRevoking(p groupstate.OwnedPartition) bool { return p.Revoking }
 
 func (m *member) ownsAll(ids []topic.PartitionID) bool {
 	for _, id := range ids {

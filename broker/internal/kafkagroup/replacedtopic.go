@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -22,7 +23,7 @@ type heldTopics struct {
 }
 
 func (h heldTopics) names() iter.Seq[topic.Name] {
-	return (&state.KafkaMember{Assignment: h.assignment}).Topics(state.ConsumerProtocol)
+	return (&groupstate.KafkaMember{Assignment: h.assignment}).Topics(groupstate.ConsumerProtocol)
 }
 
 // after returns the topics that the member holds with its next assignment. h was last checked at the log time
@@ -52,7 +53,7 @@ func (h heldTopics) after(assignment []byte, view *state.View, checkedMs int64) 
 // clients commit before it, and drop their positions only when they are no longer members.
 func (g *group) removeHoldersOfReplacedTopics(ctx context.Context) {
 	view := g.coordinator.replica.View()
-	if g.consumers != nil || g.protocolType != state.ConsumerProtocol || view.Generation() == g.heldVersion {
+	if g.consumers != nil || g.protocolType != groupstate.ConsumerProtocol || view.Generation() == g.heldVersion {
 		return
 	}
 

@@ -8,6 +8,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -104,10 +106,10 @@ func TestClassicMemberStartsAnewIfAnOlderTopicIsRestored(t *testing.T) {
 }
 
 // restore brings a removed topic back, with one empty partition.
-func (f *fixture) restore(t *state.Topic) {
-	f.apply(state.Encode(&state.BeginImport{Name: t.Name, CreatedMs: t.CreatedMs, Ranges: []state.OffsetRange{{}}}))
+func (f *fixture) restore(t *topicstate.Topic) {
+	f.apply(state.Encode(&state.BeginImport{Name: t.Name, CreatedMs: t.CreatedMs, Ranges: []topic.OffsetRange{{}}}))
 	f.apply(state.Encode(&state.EndImport{ID: f.replica.View().Import(t.Name).ID,
-		Terms: state.ImportTerms{AllowOthers: true}}))
+		Terms: groupstate.ImportTerms{AllowOthers: true}}))
 }
 
 func TestClassicMemberOutlastsRestoredLateAndForbiddenTopics(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -24,7 +24,7 @@ const (
 type rewrites struct{ pace }
 
 // allows reports whether a member may be written now.
-func (r *rewrites) allows(m *state.KafkaMember) bool {
+func (r *rewrites) allows(m *groupstate.KafkaMember) bool {
 	if m.Bytes() < largeMemberBytes {
 		return r.ahead(m.Principal) < joinBurst
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/protocol/topicregex"
 )
@@ -82,8 +83,8 @@ func (g *consumerGroup) unresolved(m *member) bool {
 // subscribedTopics returns the topics of each member, without missing, hidden and forbidden ones. It returns false
 // while a loaded expression is unresolved, because a part of the topics would move partitions after a failover. A new
 // expression just matches nothing until then, so it holds up no other member.
-func (g *consumerGroup) subscribedTopics(view *state.View) (topics [][]*state.Topic, complete bool) {
-	topics = make([][]*state.Topic, len(g.members))
+func (g *consumerGroup) subscribedTopics(view *state.View) (topics [][]*topicstate.Topic, complete bool) {
+	topics = make([][]*topicstate.Topic, len(g.members))
 
 	for i, m := range g.members {
 		if m.regexSince.IsZero() && g.unresolved(m) {
@@ -107,15 +108,15 @@ func (g *consumerGroup) subscribedTopics(view *state.View) (topics [][]*state.To
 }
 
 // readableTopics returns the named topics that exist and may be read, sorted by name and each once.
-func readableTopics(view *state.View, names []topic.Name, mayRead func(topic.Name) bool) (topics []*state.Topic) {
+func readableTopics(view *state.View, names []topic.Name, mayRead func(topic.Name) bool) (topics []*topicstate.Topic) {
 	for _, name := range names {
 		t, ok := view.Topic(name)
-		if ok && !state.IsHidden(name) && mayRead(name) {
+		if ok && !topicstate.IsHidden(name) && mayRead(name) {
 			topics = append(topics, t)
 		}
 	}
 
-	slices.SortFunc(topics, func(a, b *state.Topic) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(topics, func(a, b *topicstate.Topic) int { return cmp.Compare(a.Name, b.Name) })
 	return slices.Compact(topics)
 }
 
@@ -154,7 +155,7 @@ func beginScan(view *state.View) scan {
 }
 
 // covers reports whether a topic was visible when the scan began.
-func (s *scan) covers(t *state.Topic) bool {
+func (s *scan) covers(t *topicstate.Topic) bool {
 	return t.Incarnation < s.nextIncarnation && !slices.Contains(s.importing, t.Incarnation)
 }
 
@@ -205,7 +206,7 @@ func (s *search) advance(c *Coordinator, view *state.View, deadline time.Time) (
 	sameRights := s.done.policyVersion == run.policyVersion
 	inTime := true
 
-	view.Topics(string(run.last), func(t *state.Topic) bool {
+	view.Topics(string(run.last), func(t *topicstate.Topic) bool {
 		if !run.covers(t) {
 			return true
 		}
@@ -233,7 +234,8 @@ func (s *search) advance(c *Coordinator, view *state.View, deadline time.Time) (
 
 // follow applies changes of topics to a complete scan, until the deadline passes. It reports whether one of them
 // concerned a matching topic.
-func (s *scan) follow(changes []state.TopicChange, match func(topic.Name) bool, deadline time.Time) (changed bool) {
+func (s *scan) follow(changes []topicstate.TopicChange, match func(topic.Name) bool,
+	deadline time.Time) (changed bool) {
 	for _, c := range changes {
 		i, found := slices.BinarySearch(s.matches, c.Name)
 		changed = changed || found

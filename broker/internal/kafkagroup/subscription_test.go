@@ -10,6 +10,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -45,7 +47,7 @@ func TestExpressionGainsATopicThatANewPolicyAllows(t *testing.T) {
 		a.wantUsing(6)
 
 		f.denied.Clear()
-		f.apply(state.Encode(&state.SetPolicy{Document: []byte("new")}))
+		f.apply(state.Encode(&policystate.SetPolicy{Document: []byte("new")}))
 		f.want(a.beat(), nil)
 		a.wantUsing(7)
 	})
@@ -99,7 +101,7 @@ func TestSlowSearchKeepsNoOldState(t *testing.T) {
 
 func TestExpressionGainsATopicWhenItsImportEnds(t *testing.T) {
 	withTopic(t, func(f *fixture) {
-		f.apply(state.Encode(&state.BeginImport{Name: "t2", Ranges: []state.OffsetRange{{}}}))
+		f.apply(state.Encode(&state.BeginImport{Name: "t2", Ranges: []topic.OffsetRange{{}}}))
 		a := f.regexClient("a", "t.*")
 		f.want(a.beat(), nil)
 		a.wantUsing(6)
@@ -184,14 +186,15 @@ func TestChangingExpressionHoldsUpNoOtherMember(t *testing.T) {
 
 func TestHiddenTopicIsNeverAssigned(t *testing.T) {
 	withTopic(t, func(f *fixture) {
-		f.apply(state.Encode(&state.BeginImport{Name: "t2", Ranges: []state.OffsetRange{{}}}))
+		f.apply(state.Encode(&state.BeginImport{Name: "t2", Ranges: []topic.OffsetRange{{}}}))
 
 		// The first scheduled record creates the topic of the schedule.
 		visible, _ := f.replica.View().Topic("t")
-		record := state.PublishBatch{Partition: visible.Partitions[0], Records: []byte("record")}
+		record := producerstate.PublishBatch{Partition: visible.Partitions[0], Records: []byte("record")}
 		record.Info.Count = 1
 		f.apply(state.AppendSchedule(nil, &state.Schedule{DelayMs: 1,
-			Publish: state.Publish{Producer: [16]byte{1}, Principal: "p", Batches: []state.PublishBatch{record}}}))
+			Publish: producerstate.Publish{Producer: [16]byte{1}, Principal: "p",
+				Batches: []producerstate.PublishBatch{record}}}))
 
 		a := f.regexClient("a", ".*")
 		for stored := range f.replica.View().StoredTopics {

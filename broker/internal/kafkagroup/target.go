@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup/assignor"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -99,7 +100,7 @@ func (g *consumerGroup) catchUp(view *state.View, payer string) (moved bool) {
 // anyTopicChanged reports whether a topic of interest may have changed since a View.Generation.
 func anyTopicChanged(view *state.View, since uint64, matters func(topic.Name) bool) bool {
 	changes, known := view.TopicsChangedSince(since)
-	return !known || slices.ContainsFunc(changes, func(c state.TopicChange) bool { return matters(c.Name) })
+	return !known || slices.ContainsFunc(changes, func(c topicstate.TopicChange) bool { return matters(c.Name) })
 }
 
 func (g *consumerGroup) subscribesByName(name topic.Name) bool {
@@ -147,10 +148,10 @@ func hashTopics(seed maphash.Seed, members []assignor.Member) uint64 {
 // chargePartitions counts the partitions of each member's topics against its identity. It removes the members that do
 // not fit, and returns the others. An identity pays once for each partition that it could get, so its charge does not
 // depend on other identities, and is known before the assignor runs.
-func (g *consumerGroup) chargePartitions(topics [][]*state.Topic) (admitted []assignor.Member) {
+func (g *consumerGroup) chargePartitions(topics [][]*topicstate.Topic) (admitted []assignor.Member) {
 	type subscription struct {
 		principal string
-		topic     *state.Topic
+		topic     *topicstate.Topic
 	}
 	counted := map[subscription]bool{}
 	needed := map[string]int{}

@@ -3,7 +3,7 @@ package kafkasession
 import (
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -61,11 +61,11 @@ func (g *Group) ReportedPartitions(incarnation topic.Incarnation, indexes []int3
 func (g *Group) MeansRemovedTopic(memberID string) func(topic.PartitionID) bool {
 	member := g.storedConsumer(memberID)
 	if member == nil {
-		member = &state.KafkaMember{}
+		member = &groupstate.KafkaMember{}
 	}
 
 	view := g.caller.Node.Replica.View()
-	hasRemoved := slices.ContainsFunc(member.Owned, func(p state.OwnedPartition) bool {
+	hasRemoved := slices.ContainsFunc(member.Owned, func(p groupstate.OwnedPartition) bool {
 		_, exists := view.Partition(p.ID)
 		return !exists
 	})

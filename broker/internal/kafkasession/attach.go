@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -26,7 +27,8 @@ func (g *Group) attach(topics iter.Seq[topic.Name], asMember bool) *apierror.Err
 	}
 	queues := view.QueuesAmong(slices.Sorted(maps.Keys(found)))
 
-	cmd := &state.AttachGroup{Group: g.name, By: string(c.Peer.Principal), Rights: c.QueueRightsAmong(view, queues, true)}
+	cmd := &groupstate.AttachGroup{Group: g.name, By: string(c.Peer.Principal),
+		Rights: c.QueueRightsAmong(view, queues, true)}
 
 	// A manager who moves a group from outside must not lock out its subscribers.
 	for i, right := range cmd.Rights.Queues {
@@ -35,7 +37,7 @@ func (g *Group) attach(topics iter.Seq[topic.Name], asMember bool) *apierror.Err
 	}
 
 	// This runs for every commit, and the group is nearly always attached already.
-	if !cmd.Changes(view) {
+	if !cmd.Changes(&view.GroupView) {
 		return nil
 	}
 
@@ -48,7 +50,7 @@ func (g *Group) attach(topics iter.Seq[topic.Name], asMember bool) *apierror.Err
 }
 
 // topicsOf yields the topic of each offset.
-func (g *Group) topicsOf(offsets []state.CommittedOffset) iter.Seq[topic.Name] {
+func (g *Group) topicsOf(offsets []groupstate.CommittedOffset) iter.Seq[topic.Name] {
 	return func(yield func(topic.Name) bool) {
 		view := g.caller.Node.Replica.View()
 		for _, o := range offsets {
@@ -62,7 +64,7 @@ func (g *Group) topicsOf(offsets []state.CommittedOffset) iter.Seq[topic.Name] {
 // AttachGroup attaches a Kafka group to the queues of some offsets. Call it before a reset of the group, so that the
 // caller's rights count as they do in a commit.
 func AttachGroup(c *session.Caller, auth cluster.AuthVersion, name topic.Name,
-	to []state.CommittedOffset) *apierror.Error {
+	to []groupstate.CommittedOffset) *apierror.Error {
 	g := &Group{caller: c, name: name, version: auth, catchUp: catchUpOnce(c)}
 	return g.attach(g.topicsOf(to), false)
 }

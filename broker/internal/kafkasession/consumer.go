@@ -10,7 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/protocol/topicregex"
 )
@@ -143,7 +144,7 @@ func (g *Group) matchingQueues(h *kafkagroup.ConsumerHeartbeat) (queues []topic.
 	}
 
 	mayRead := MayRead(c.Node)(h.Principal)
-	c.Node.Replica.View().Topics("", func(t *state.Topic) bool {
+	c.Node.Replica.View().Topics("", func(t *topicstate.Topic) bool {
 		if t.Spec.Queue && mayRead(t.Name) && regex.Match(t.Name) {
 			queues = append(queues, t.Name)
 		}
@@ -157,7 +158,7 @@ func (g *Group) matchingQueues(h *kafkagroup.ConsumerHeartbeat) (queues []topic.
 }
 
 // storedConsumer returns a member of the consumer protocol that belongs to the caller's identity, or nil.
-func (g *Group) storedConsumer(id string) *state.KafkaMember {
+func (g *Group) storedConsumer(id string) *groupstate.KafkaMember {
 	if !g.isConsumerGroup() {
 		return nil
 	}
@@ -173,7 +174,7 @@ func (g *Group) storedConsumer(id string) *state.KafkaMember {
 
 func (g *Group) isConsumerGroup() bool {
 	stored, ok := g.caller.Node.Replica.View().KafkaGroup(g.name)
-	return ok && stored.Type == state.KafkaConsumerGroup
+	return ok && stored.Type == groupstate.KafkaConsumerGroup
 }
 
 // HasConsumer reports whether the caller has a member of the consumer protocol with this id.

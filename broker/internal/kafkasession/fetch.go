@@ -9,7 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -105,7 +105,7 @@ type fetching struct {
 	record     batch.Record
 	names      batch.Names
 
-	finished state.FinishedJobs // the jobs that are left out of the current part
+	finished groupstate.FinishedJobs // the jobs that are left out of the current part
 
 	lastBatchBytes int // the unpacked size of the batch that was read last
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -31,7 +31,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 	}
 
 	// A request lists the partitions of a topic together, so one check of the right covers them.
-	var t *state.Topic
+	var t *topicstate.Topic
 	var fail *apierror.Error
 	for i := range f.Parts {
 		p := &f.Parts[i]
@@ -54,7 +54,7 @@ func (f *fetching) attempt() (hadRoom bool) {
 
 // readPart sets the offsets of a part, which is one partition of the fetch, and encodes as many of its records as fit.
 // If buf is nil, the budget has no room, and no records are read.
-func (f *fetching) readPart(t *state.Topic, p *FetchPart, buf *session.ReadBuffer) *apierror.Error {
+func (f *fetching) readPart(t *topicstate.Topic, p *FetchPart, buf *session.ReadBuffer) *apierror.Error {
 	partition, fail := readablePartition(f.caller.Node, t, p.Partition)
 	if fail != nil {
 		return fail

@@ -1,10 +1,13 @@
 package kafkasession
 
-import "github.com/waxwing-mq/waxwing/cluster/state"
+import (
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+)
 
 // finishedJobs returns the jobs of a queue that a part leaves out, so that a new or reset group does not run them
 // again. A fetch names no group, so only the identity tells a group's consumer from a subscriber.
-func (f *fetching) finishedJobs(t *state.Topic, p *FetchPart) state.FinishedJobs {
+func (f *fetching) finishedJobs(t *topicstate.Topic, p *FetchPart) groupstate.FinishedJobs {
 	if !p.inQueue {
 		return nil
 	}

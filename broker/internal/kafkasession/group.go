@@ -13,7 +13,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -141,7 +141,7 @@ func (g *Group) Sync(ctx context.Context, s kafkagroup.Sync) (kafkagroup.Members
 
 	// Another member computes the assignment, so it can have topics that Join has not checked. Also, a queue may have
 	// appeared during the rebalance.
-	assigned := (&state.KafkaMember{Assignment: m.Assignment}).Topics(m.ProtocolType)
+	assigned := (&groupstate.KafkaMember{Assignment: m.Assignment}).Topics(m.ProtocolType)
 	if fail := g.useTopics(assigned); fail != nil {
 		return kafkagroup.Membership{}, fail
 	}

@@ -6,7 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -93,7 +93,7 @@ func (k *KnownTopics) beginsPastUnreadJobs(g *Group, id topic.PartitionID, offse
 }
 
 // lookup returns the key of a partition, and its topic or nil.
-func (k *KnownTopics) lookup(g *Group, id topic.PartitionID) (uint64, *state.Topic) {
+func (k *KnownTopics) lookup(g *Group, id topic.PartitionID) (uint64, *topicstate.Topic) {
 	if k.createdMs == nil {
 		k.seed = maphash.MakeSeed()
 		k.createdMs = map[uint64]int64{}

@@ -10,6 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -26,11 +28,11 @@ const outsidePause = time.Minute
 // AuditMoves runs a commit from outside the group, and audits the offsets that it moves. Consumers that assign
 // partitions to themselves commit like this all the time. So while a connection keeps moving forward, only its first
 // move is audited.
-func (g *Group) AuditMoves(offsets []state.CommittedOffset, before *OutsideCommits, commit func() error) error {
+func (g *Group) AuditMoves(offsets []groupstate.CommittedOffset, before *OutsideCommits, commit func() error) error {
 	stored, _ := g.Stored()
 	continues := before.group == g.name && time.Since(before.last) <= outsidePause
 
-	var moves []state.CommittedOffset
+	var moves []groupstate.CommittedOffset
 	back := false
 	for _, o := range offsets {
 		if old, ok := stored.Offset(o.Partition); !ok || old.Offset != o.Offset {
@@ -53,19 +55,19 @@ func (g *Group) AuditMoves(offsets []state.CommittedOffset, before *OutsideCommi
 // DeleteOffsets removes the offsets in partitions that VisiblePartitions has returned.
 func (g *Group) DeleteOffsets(ids []topic.PartitionID) (err error) {
 	stored, _ := g.Stored()
-	var old []state.CommittedOffset
+	var old []groupstate.CommittedOffset
 	slices.Sort(ids)
 	for _, id := range slices.Compact(ids) {
 		if _, ok := stored.Offset(id); ok {
-			old = append(old, state.CommittedOffset{Partition: id})
+			old = append(old, groupstate.CommittedOffset{Partition: id})
 		}
 	}
 
 	if len(old) == 0 {
 		return nil
 	}
-	if len(old) > state.PositionsMax {
-		return apierror.Invalid("one request can delete %d offsets; delete fewer at a time", state.PositionsMax)
+	if len(old) > field.PositionsMax {
+		return apierror.Invalid("one request can delete %d offsets; delete fewer at a time", field.PositionsMax)
 	}
 	if fail := g.caller.MayChange(); fail != nil {
 		return fail
@@ -78,7 +80,7 @@ func (g *Group) DeleteOffsets(ids []topic.PartitionID) (err error) {
 		}
 	}
 
-	cmd := state.Encode(&state.DeleteOffsets{Group: g.name, Offsets: old, By: string(g.caller.Peer.Principal)})
+	cmd := state.Encode(&groupstate.DeleteOffsets{Group: g.name, Offsets: old, By: string(g.caller.Peer.Principal)})
 	if _, _, fail := g.caller.Do(g.version, cmd); fail != nil {
 		err = fail
 	}
@@ -87,7 +89,8 @@ func (g *Group) DeleteOffsets(ids []topic.PartitionID) (err error) {
 }
 
 // describeMoves lists as many partitions as a line of the audit log has room for.
-func (g *Group) describeMoves(stored *state.KafkaGroup, moves []state.CommittedOffset, withTarget bool) string {
+func (g *Group) describeMoves(stored *groupstate.KafkaGroup, moves []groupstate.CommittedOffset,
+	withTarget bool) string {
 	var text strings.Builder
 	view := g.caller.Node.Replica.View()
 	for i, o := range moves {

@@ -13,6 +13,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -123,7 +125,7 @@ func CommitTurn(a *session.Access, group string) kafkagroup.CommitTurn {
 
 // Commit stores offsets in partitions that CommitPartitions has returned. A negative generation says that the caller is
 // not a member, which is allowed only while the group has no members.
-func (g *Group) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+func (g *Group) Commit(ref kafkagroup.MemberRef, offsets []groupstate.CommittedOffset) error {
 	cmd, err := g.commitCommand(ref, offsets, false)
 	if err == nil && ref.Generation < 0 {
 		err = g.caller.Node.KafkaGroups.CheckOutsider(g.name, g.withIdentity(ref))
@@ -158,9 +160,9 @@ func (g *Group) Commit(ref kafkagroup.MemberRef, offsets []state.CommittedOffset
 }
 
 // commitCommand returns the command that stores offsets. For a member, the coordinator checks the generation first.
-func (g *Group) commitCommand(ref kafkagroup.MemberRef, offsets []state.CommittedOffset, transaction bool) (
-	cmd *state.CommitOffsets, err error) {
-	cmd = &state.CommitOffsets{Group: g.name, Offsets: offsets, By: string(g.caller.Peer.Principal)}
+func (g *Group) commitCommand(ref kafkagroup.MemberRef, offsets []groupstate.CommittedOffset, transaction bool) (
+	cmd *groupstate.CommitOffsets, err error) {
+	cmd = &groupstate.CommitOffsets{Group: g.name, Offsets: offsets, By: string(g.caller.Peer.Principal)}
 	if ref.Generation >= 0 {
 		cmd.Member = ref.ID
 		cmd.Generation, err = g.caller.Node.KafkaGroups.CommitGeneration(g.name, g.withIdentity(ref), transaction)
@@ -169,11 +171,11 @@ func (g *Group) commitCommand(ref kafkagroup.MemberRef, offsets []state.Committe
 }
 
 // Stored returns the group as this node has it, and its VisibleOffsets. A missing group is an empty one.
-func (g *Group) Stored() (*state.KafkaGroup, iter.Seq2[state.Partition, *state.CommittedOffset]) {
+func (g *Group) Stored() (*groupstate.KafkaGroup, iter.Seq2[topicstate.Partition, *groupstate.CommittedOffset]) {
 	view := g.caller.Node.Replica.View()
 	stored, ok := view.KafkaGroup(g.name)
 	if !ok {
-		stored = &state.KafkaGroup{Name: g.name}
+		stored = &groupstate.KafkaGroup{Name: g.name}
 	}
 	return stored, VisibleOffsets(g.caller.Subject(), view, stored.Offsets())
 }
@@ -216,8 +218,8 @@ func (g *Group) MayBeConsumer(queue topic.Name, hasListedGroups bool) bool {
 
 // VisibleOffsets yields those of the offsets that are in topics which a subject may see.
 func VisibleOffsets(subject *policy.Subject, view *state.View,
-	offsets iter.Seq[*state.CommittedOffset]) iter.Seq2[state.Partition, *state.CommittedOffset] {
-	return func(yield func(state.Partition, *state.CommittedOffset) bool) {
+	offsets iter.Seq[*groupstate.CommittedOffset]) iter.Seq2[topicstate.Partition, *groupstate.CommittedOffset] {
+	return func(yield func(topicstate.Partition, *groupstate.CommittedOffset) bool) {
 		for o := range offsets {
 			if p, _ := view.Partition(o.Partition); session.MayUse(subject, p.Topic) && !yield(p, o) {
 				return

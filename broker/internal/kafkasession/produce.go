@@ -8,12 +8,14 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// ProduceBatch is a batch of a Kafka producer; see state.Produce.
+// ProduceBatch is a batch of a Kafka producer; see producerstate.Produce.
 type ProduceBatch struct {
 	Topic     string
 	Partition uint32
@@ -158,7 +160,7 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 	p.Release(b.BytesMax - count.bytes)
 
 	// Kafka's programs rely on a node that they have left storing nothing more, so the batch has the connection's fence.
-	n.Replica.SubmitRechecked(auth, p.Recheck, &c.Fence, encoded, func(r state.Result, index uint64, err error) {
+	n.Replica.SubmitRechecked(auth, p.Recheck, &c.Fence, encoded, func(r apply.Result, index uint64, err error) {
 		p.End(index)
 		p.Release(overhead + count.bytes)
 		c.Account.NewWindows.Release(newWindows)
@@ -166,7 +168,7 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 		fail := apierror.FromResult(&r)
 		if err != nil {
 			fail = apierror.From(n.Logger, err)
-		} else if r.Limit == state.LimitKafkaProducers {
+		} else if r.Limit == apply.LimitKafkaProducers {
 			// Time makes room, so the error must be one that clients retry.
 			fail = apierror.Rejected(protocol.CodeOverloaded, r.Text).WithLimit(r.Limit)
 		} else if fail == nil {
@@ -187,7 +189,7 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 // check makes the checks of a publish, converts the records, and returns the command. The right is checked first, so
 // that a denied caller cannot make the node unpack anything.
 func (b *ProduceBatch) check(c *session.Caller, p *session.TopicPublish, right session.Right,
-	auth cluster.AuthVersion) (cmd state.Publish, fail *apierror.Error) {
+	auth cluster.AuthVersion) (cmd producerstate.Publish, fail *apierror.Error) {
 	if c.Context().Err() != nil { // A revocation ends the session, even between the batches of one request.
 		return cmd, apierror.ErrShutdown
 	}
@@ -195,7 +197,7 @@ func (b *ProduceBatch) check(c *session.Caller, p *session.TopicPublish, right s
 		return cmd, authz.ErrNoQuorum
 	}
 
-	cmd = state.Publish{Producer: b.Producer, Principal: string(c.Peer.Principal), SPKI: c.Peer.SPKI}
+	cmd = producerstate.Publish{Producer: b.Producer, Principal: string(c.Peer.Principal), SPKI: c.Peer.SPKI}
 	cmd.PolicyVersion, fail = p.Resolve(topic.Name(b.Topic), right, auth, b.Received)
 	if fail != nil {
 		return cmd, fail
@@ -226,7 +228,8 @@ func (b *ProduceBatch) check(c *session.Caller, p *session.TopicPublish, right s
 type recordCount struct{ records, bytes int }
 
 // encode returns the encoded command, and the size of its plain records.
-func (b *ProduceBatch) encode(c session.Compressors, cmd *state.Publish, overhead int) (_ []byte, count recordCount) {
+func (b *ProduceBatch) encode(c session.Compressors, cmd *producerstate.Publish, overhead int) (_ []byte,
+	count recordCount) {
 	// Compression is most of the work of a connection, so it is spread over the cores. This goroutine takes the last blob
 	// itself, so a single blob needs no other goroutine.
 	var compressing sync.WaitGroup
@@ -249,7 +252,7 @@ func (b *ProduceBatch) encode(c session.Compressors, cmd *state.Publish, overhea
 		size += state.BatchOverheadBytes + len(cmd.Batches[i].Records)
 	}
 
-	whole := state.Produce{Oldest: b.Oldest, Adds: b.Adds, Publish: *cmd}
+	whole := producerstate.Produce{Oldest: b.Oldest, Adds: b.Adds, Publish: *cmd}
 	if b.Transaction != nil {
 		whole.Transaction = &b.Transaction.ref
 		size += whole.Transaction.Bytes()

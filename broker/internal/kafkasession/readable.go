@@ -5,13 +5,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // readableTopic checks a right on a topic, and looks it up on this node.
-func readableTopic(c *session.Caller, right session.Right, text string) (*state.Topic, *apierror.Error) {
+func readableTopic(c *session.Caller, right session.Right, text string) (*topicstate.Topic, *apierror.Error) {
 	name, err := topic.ParseName(text)
 	if err != nil {
 		return nil, apierror.From(c.Node.Logger, err)
@@ -26,21 +26,21 @@ func readableTopic(c *session.Caller, right session.Right, text string) (*state.
 }
 
 // readablePartition returns a partition of a topic, with the offsets that this node can read now.
-func readablePartition(n *session.Node, t *state.Topic, partition uint32) (state.Partition, *apierror.Error) {
+func readablePartition(n *session.Node, t *topicstate.Topic, partition uint32) (topicstate.Partition, *apierror.Error) {
 	if uint64(partition) < uint64(len(t.Partitions)) {
 		if p, ok := n.Replica.View().Partition(t.Partitions[partition]); ok {
 			p.Next = n.Store.NextOffset(p.ID)
 			return p, nil
 		}
 	}
-	return state.Partition{}, apierror.New(protocol.CodeNotFound,
+	return topicstate.Partition{}, apierror.New(protocol.CodeNotFound,
 		fmt.Sprintf("topic %s has no partition %d", t.Name, partition))
 }
 
 // ReadableTopic is a topic whose offsets the caller may ask for.
 type ReadableTopic struct {
 	caller *session.Caller
-	topic  *state.Topic
+	topic  *topicstate.Topic
 }
 
 // OpenTopic checks the right of the request on a topic, and looks it up on this node.
@@ -51,7 +51,7 @@ func OpenTopic(a *session.Access, text string) (ReadableTopic, *apierror.Error) 
 }
 
 // Partition returns a partition, with the offsets that this node can read now.
-func (t ReadableTopic) Partition(index uint32) (state.Partition, *apierror.Error) {
+func (t ReadableTopic) Partition(index uint32) (topicstate.Partition, *apierror.Error) {
 	return readablePartition(t.caller.Node, t.topic, index)
 }
 

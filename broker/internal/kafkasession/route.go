@@ -1,6 +1,6 @@
 package kafkasession
 
-import "github.com/waxwing-mq/waxwing/cluster/state"
+import "github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 
 // Router decides which parts of a Fetch this node serves.
 type Router interface {
@@ -9,7 +9,7 @@ type Router interface {
 
 	// Route is called for each part that exists and that the caller may read. Its Low, End and Stable are set,
 	// unless the whole fetch has failed.
-	Route(t *state.Topic, p *FetchPart) Route
+	Route(t *topicstate.Topic, p *FetchPart) Route
 }
 
 // Route is the decision about one part. The zero value serves it.

@@ -16,6 +16,11 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -29,7 +34,7 @@ import (
 type Transaction struct {
 	caller  *session.Caller
 	catchUp func() *apierror.Error // see catchUpOnce
-	ref     state.TransactionRef
+	ref     txnstate.TransactionRef
 }
 
 // OpenTransaction checks the right on a transactional id. producer and epoch are negative if the client has none.
@@ -42,9 +47,9 @@ func OpenTransaction(a *session.Access, id string, producer int64, epoch int16) 
 		return nil, fail
 	}
 
-	t := &Transaction{c, catchUpOnce(c), state.TransactionRef{ID: topic.Name(id), By: authz.TransactionOwner(&c.Peer)}}
+	t := &Transaction{c, catchUpOnce(c), txnstate.TransactionRef{ID: topic.Name(id), By: authz.TransactionOwner(&c.Peer)}}
 	if producer > 0 && epoch >= 0 {
-		t.ref.ProducerEpoch = state.ProducerEpoch{Producer: producer, Epoch: int(epoch)}
+		t.ref.ProducerEpoch = txnstate.ProducerEpoch{Producer: producer, Epoch: int(epoch)}
 	}
 	return t, nil
 }
@@ -52,22 +57,22 @@ func OpenTransaction(a *session.Access, id string, producer int64, epoch int16) 
 func newProducerID() int64 { return 1 + rand.Int64N(math.MaxInt64) }
 
 // propose proposes a command and waits for its result. It never forwards to another node; see Transaction.
-func (t *Transaction) propose(cmd []byte) (state.Result, *apierror.Error) {
+func (t *Transaction) propose(cmd []byte) (apply.Result, *apierror.Error) {
 	return t.proposeIf(cmd, func() *apierror.Error { return nil })
 }
 
 // proposeIf is propose with a last check, which runs when the command has waited for its turn.
-func (t *Transaction) proposeIf(cmd []byte, check func() *apierror.Error) (state.Result, *apierror.Error) {
+func (t *Transaction) proposeIf(cmd []byte, check func() *apierror.Error) (apply.Result, *apierror.Error) {
 	c := t.caller
 	release, fail := c.Admit(cmd)
 	if fail != nil {
-		return state.Result{}, fail
+		return apply.Result{}, fail
 	}
 	defer release()
 
 	if fail := check(); fail != nil {
 		c.CountFailure(fail)
-		return state.Result{}, fail
+		return apply.Result{}, fail
 	}
 
 	r, _, err := c.Node.Replica.ProposeAndWait(c.Context(), cmd)
@@ -81,15 +86,17 @@ func (t *Transaction) proposeIf(cmd []byte, check func() *apierror.Error) (state
 	return r, fail
 }
 
-// Init begins a new epoch; see state.InitTransactions. timeout is at most state.TransactionTimeoutMax.
-func (t *Transaction) Init(timeout time.Duration) (*state.Transaction, *apierror.Error) {
-	r, fail := t.propose(state.Encode(&state.InitTransactions{TransactionRef: t.ref, NewProducer: newProducerID(),
+// Init begins a new epoch; see txnstate.InitTransactions. timeout is at most txnstate.TransactionTimeoutMax.
+func (t *Transaction) Init(timeout time.Duration) (*txnstate.Transaction, *apierror.Error) {
+	r, fail := t.propose(state.Encode(&txnstate.InitTransactions{TransactionRef: t.ref, NewProducer: newProducerID(),
 		TimeoutMs: timeout.Milliseconds()}))
 	t.count(&r, "fenced")
-	if r.Forgotten != nil {
-		noteForgotten(t.caller.Node, r.Forgotten)
+
+	outcome := txnstate.OutcomeOf(&r)
+	if outcome.Forgotten != nil {
+		noteForgotten(t.caller.Node, outcome.Forgotten)
 	}
-	return r.Transaction, fail
+	return outcome.Transaction, fail
 }
 
 // Partitions returns the partitions of a topic that the caller may add. A missing topic has none.
@@ -101,8 +108,9 @@ func (t *Transaction) Partitions(text string) ([]topic.PartitionID, *apierror.Er
 
 // Add adds partitions from Partitions to the transaction, and opens it if necessary.
 func (t *Transaction) Add(partitions []topic.PartitionID) *apierror.Error {
-	for some := range slices.Chunk(partitions, state.PositionsMax) {
-		if _, fail := t.propose(state.Encode(&state.AddToTransaction{TransactionRef: t.ref, Partitions: some})); fail != nil {
+	for some := range slices.Chunk(partitions, field.PositionsMax) {
+		if _, fail := t.propose(state.Encode(&txnstate.AddToTransaction{TransactionRef: t.ref,
+			Partitions: some})); fail != nil {
 			return fail
 		}
 	}
@@ -111,13 +119,13 @@ func (t *Transaction) Add(partitions []topic.PartitionID) *apierror.Error {
 
 // AddGroup is Add for a group.
 func (t *Transaction) AddGroup(g *Group) *apierror.Error {
-	_, fail := t.propose(state.Encode(&state.AddToTransaction{TransactionRef: t.ref, Group: g.name}))
+	_, fail := t.propose(state.Encode(&txnstate.AddToTransaction{TransactionRef: t.ref, Group: g.name}))
 	return fail
 }
 
-// Commit stages offsets of a group, which take effect when the transaction commits; see state.StageOffsets. With adds,
-// it also adds the group to the transaction.
-func (t *Transaction) Commit(g *Group, ref kafkagroup.MemberRef, offsets []state.CommittedOffset,
+// Commit stages offsets of a group, which take effect when the transaction commits; see groupstate.StageOffsets. With
+// adds, it also adds the group to the transaction.
+func (t *Transaction) Commit(g *Group, ref kafkagroup.MemberRef, offsets []groupstate.CommittedOffset,
 	adds bool) error {
 	commit, err := g.commitCommand(ref, offsets, true)
 	if err == kafkagroup.ErrRebalancing || err == kafkagroup.ErrStaleEpoch { // Producers do not expect these errors.
@@ -130,10 +138,10 @@ func (t *Transaction) Commit(g *Group, ref kafkagroup.MemberRef, offsets []state
 		return fail
 	}
 
-	cmd := &state.StageOffsets{TransactionRef: t.ref, Adds: adds, Commit: *commit}
+	cmd := &groupstate.StageOffsets{TransactionRef: t.ref, Adds: adds, Commit: *commit}
 	r, fail := t.proposeIf(state.Encode(cmd), func() *apierror.Error { return t.checkStaged(cmd) })
 	switch {
-	case r.Status == state.StatusConflict:
+	case r.Status == apply.StatusConflict:
 		return kafkagroup.ErrGeneration
 	case fail != nil:
 		return fail
@@ -149,49 +157,49 @@ func (t *Transaction) Commit(g *Group, ref kafkagroup.MemberRef, offsets []state
 // belongs to a transaction that its client has given up.
 func (t *Transaction) BeganAfter(timeMs int64) bool {
 	stored, exists := t.caller.Node.Replica.View().Transaction(t.ref.ID, t.ref.By.Principal)
-	return exists && stored.Phase == state.TransactionOpen && stored.ChangedMs > timeMs
+	return exists && stored.Phase == txnstate.TransactionOpen && stored.ChangedMs > timeMs
 }
 
 // stagedOffsetsMax limits the offsets of one transaction. A single command commits them all, and is never refused.
 const stagedOffsetsMax = 20_000
 
-func (t *Transaction) checkStaged(cmd *state.StageOffsets) *apierror.Error {
+func (t *Transaction) checkStaged(cmd *groupstate.StageOffsets) *apierror.Error {
 	if t.caller.Node.Replica.View().StagedAfter(cmd) <= stagedOffsetsMax {
 		return nil
 	}
 
 	return apierror.Rejected(protocol.CodeLimit, fmt.Sprintf("a transaction can commit offsets in %d partitions; "+
-		"abort it, and use several transactions", stagedOffsetsMax)).WithLimit(state.LimitTransactionBytes)
+		"abort it, and use several transactions", stagedOffsetsMax)).WithLimit(apply.LimitTransactionBytes)
 }
 
-// End commits or aborts; see state.EndTransaction.
-func (t *Transaction) End(commit, newEpoch bool) (*state.Transaction, *apierror.Error) {
-	r, fail := t.propose(state.Encode(&state.EndTransaction{TransactionRef: t.ref, Commit: commit, NewEpoch: newEpoch,
+// End commits or aborts; see txnstate.EndTransaction.
+func (t *Transaction) End(commit, newEpoch bool) (*txnstate.Transaction, *apierror.Error) {
+	r, fail := t.propose(state.Encode(&txnstate.EndTransaction{TransactionRef: t.ref, Commit: commit, NewEpoch: newEpoch,
 		NewProducer: newProducerID()}))
 	if commit {
 		t.count(&r, "committed")
 	} else {
 		t.count(&r, "aborted")
 	}
-	return r.Transaction, fail
+	return txnstate.OutcomeOf(&r).Transaction, fail
 }
 
 // count counts the transaction that a command has ended, if any.
-func (t *Transaction) count(r *state.Result, outcome string) {
+func (t *Transaction) count(r *apply.Result, outcome string) {
 	t.caller.Node.Metrics.Transactions.WithLabelValues(outcome).Add(float64(r.Count))
 }
 
 // MaySeeTransaction reports whether a transactional id is the caller's own, or the caller has observe or admin.
-func MaySeeTransaction(c *session.Caller, t *state.Transaction) bool {
+func MaySeeTransaction(c *session.Caller, t *txnstate.Transaction) bool {
 	s := c.Subject()
 	return t.Owner.Principal == string(c.Peer.Principal) && session.Transacting.Decide(s, t.ID).Allow ||
 		s.Has(policy.Observe).Allow || s.Has(policy.Admin).Allow
 }
 
 // Transactions yields the transactional ids that the caller may see.
-func Transactions(a *session.Access) iter.Seq[*state.Transaction] {
+func Transactions(a *session.Access) iter.Seq[*txnstate.Transaction] {
 	c, _ := session.CallerOf(a)
-	return func(yield func(*state.Transaction) bool) {
+	return func(yield func(*txnstate.Transaction) bool) {
 		for t := range c.Node.Replica.View().Transactions() {
 			if MaySeeTransaction(c, t) && !yield(t) {
 				return
@@ -203,7 +211,7 @@ func Transactions(a *session.Access) iter.Seq[*state.Transaction] {
 // FindTransaction checks the right of the request on a transactional id, and looks it up. Several identities can use
 // the same id. It prefers the caller's own, then an open one that the caller may see, then any that it may see. It
 // returns nil if there is none.
-func FindTransaction(a *session.Access, id string) (found *state.Transaction, _ *apierror.Error) {
+func FindTransaction(a *session.Access, id string) (found *txnstate.Transaction, _ *apierror.Error) {
 	if fail := a.Check(id); fail != nil {
 		return nil, fail
 	}
@@ -213,7 +221,7 @@ func FindTransaction(a *session.Access, id string) (found *state.Transaction, _ 
 		if t.Owner.Principal == string(a.Peer.Principal) {
 			return t, nil
 		}
-		if MaySeeTransaction(c, t) && (found == nil || t.Phase == state.TransactionOpen) {
+		if MaySeeTransaction(c, t) && (found == nil || t.Phase == txnstate.TransactionOpen) {
 			found = t
 		}
 	}
@@ -222,9 +230,9 @@ func FindTransaction(a *session.Access, id string) (found *state.Transaction, _ 
 }
 
 // PartitionsOf yields the partitions of a transaction in the topics that the caller may use.
-func PartitionsOf(a *session.Access, t *state.Transaction) iter.Seq[state.Partition] {
+func PartitionsOf(a *session.Access, t *txnstate.Transaction) iter.Seq[topicstate.Partition] {
 	c, _ := session.CallerOf(a)
-	return func(yield func(state.Partition) bool) {
+	return func(yield func(topicstate.Partition) bool) {
 		view := c.Node.Replica.View()
 		subject := a.Subject()
 		for at := range t.Partitions() {
@@ -246,8 +254,8 @@ func (t ReadableTopic) Producers(index uint32) ([]state.ProducerState, *apierror
 
 // AbortCommand returns the command that aborts an open transaction without its producer. by is the administrator,
 // or "".
-func AbortCommand(t *state.Transaction, by string) []byte {
-	return state.Encode(&state.AbortTransaction{ID: t.ID, Principal: t.Owner.Principal, Index: t.ChangedIndex,
+func AbortCommand(t *txnstate.Transaction, by string) []byte {
+	return state.Encode(&txnstate.AbortTransaction{ID: t.ID, Principal: t.Owner.Principal, Index: t.ChangedIndex,
 		NewProducer: newProducerID(), By: by})
 }
 
@@ -299,7 +307,7 @@ func AbortTransactions(ctx context.Context, n *session.Node) {
 
 			upTo = min(upTo, t.ChangedIndex-1) // The abort may fail, so the next round must check this one again.
 			aborting.Add(1)
-			n.Replica.Propose(AbortCommand(t, ""), func(r state.Result, _ uint64, err error) {
+			n.Replica.Propose(AbortCommand(t, ""), func(r apply.Result, _ uint64, err error) {
 				defer aborting.Done()
 				if err == nil && r.Status.Done() {
 					NoteAbort(n, t, reason)
@@ -314,7 +322,7 @@ func AbortTransactions(ctx context.Context, n *session.Node) {
 }
 
 // noteForgotten counts and logs that a transactional id has made room for another one.
-func noteForgotten(n *session.Node, t *state.Transaction) {
+func noteForgotten(n *session.Node, t *txnstate.Transaction) {
 	n.Metrics.ForgottenIDs.Inc()
 	if skipped, ok := n.LogLimiter.Allow(t.Owner.Principal, "transactional id forgotten"); ok {
 		n.Logger.Warn("transactional id forgotten to make room; use fewer ids, or give the nodes more memory",
@@ -324,7 +332,7 @@ func noteForgotten(n *session.Node, t *state.Transaction) {
 }
 
 // NoteAbort counts and logs that the broker has aborted a transaction.
-func NoteAbort(n *session.Node, t *state.Transaction, reason string) {
+func NoteAbort(n *session.Node, t *txnstate.Transaction, reason string) {
 	n.Metrics.Transactions.WithLabelValues(reason).Inc()
 	if skipped, ok := n.LogLimiter.Allow(t.Owner.Principal, "transaction "+reason); ok {
 		n.Logger.Warn("transaction aborted", "transactional_id", t.ID, "identity", t.Owner.Principal, "reason", reason,

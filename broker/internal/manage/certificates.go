@@ -12,6 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/policy"
@@ -56,12 +57,12 @@ func CreateToken(c *session.Caller, auth cluster.AuthVersion,
 
 	// Only the hash of the token's secret is stored. The creator and its CAs are recorded, so that revoking any of them
 	// also makes the token unusable.
-	token := state.Token{Hash: m.Hash, Principal: id, Hosts: spec.Hosts, LifetimeMs: spec.Lifetime.Milliseconds(),
+	token := certstate.Token{Hash: m.Hash, Principal: id, Hosts: spec.Hosts, LifetimeMs: spec.Lifetime.Milliseconds(),
 		NoRenew: spec.NoRenew, Creator: issuer.Describe(c.Peer.Principal, c.Peer.Leaf),
 		CreatedMs: time.Now().UnixMilli(), ExpiresMs: c.Node.Replica.LogTimeMs() + spec.TTL.Milliseconds()}
 	token.CreatorCAs = c.Node.Identity.Authorities(&c.Peer)
-	if len(token.CreatorCAs) > state.TokenCAsMax {
-		return nil, apierror.Invalid("your certificate has more than %d CAs above it; use another one", state.TokenCAsMax)
+	if len(token.CreatorCAs) > certstate.TokenCAsMax {
+		return nil, apierror.Invalid("your certificate has more than %d CAs above it; use another one", certstate.TokenCAsMax)
 	} else if len(token.CreatorCAs) == 0 {
 		return nil, apierror.Rejected(protocol.CodeDenied, "your certificate is no longer accepted; connect again")
 	}
@@ -71,7 +72,7 @@ func CreateToken(c *session.Caller, auth cluster.AuthVersion,
 		token.ExpiresMs = min(token.ExpiresMs, token.LastDayMs)
 	}
 
-	r, _, fail := c.Do(auth, state.Encode(&state.CreateToken{Token: token}))
+	r, _, fail := c.Do(auth, state.Encode(&certstate.CreateToken{Token: token}))
 	if fail != nil {
 		return nil, fail
 	}
@@ -109,11 +110,11 @@ var dnsName = regexp.MustCompile(`^([A-Za-z0-9_-]{1,63}\.)*[A-Za-z0-9_-]{1,63}$`
 // checkToken checks the times and the hosts of a new token.
 func checkToken(m *protocol.TokenSpec) *apierror.Error {
 	switch {
-	case m.TTL < time.Second || m.TTL > state.TokenTTLMax:
-		return apierror.Invalid("a token must be valid for 1s to %v", state.TokenTTLMax)
-	case m.Lifetime < lifetimeMin || m.Lifetime > state.CertificateLifetimeMax:
+	case m.TTL < time.Second || m.TTL > certstate.TokenTTLMax:
+		return apierror.Invalid("a token must be valid for 1s to %v", certstate.TokenTTLMax)
+	case m.Lifetime < lifetimeMin || m.Lifetime > certstate.CertificateLifetimeMax:
 		return apierror.Invalid("a certificate must be valid for %v to %d days", lifetimeMin,
-			state.CertificateLifetimeMax/(24*time.Hour))
+			certstate.CertificateLifetimeMax/(24*time.Hour))
 	case !m.LastDay.IsZero() && (time.Until(m.LastDay) <= 0 || time.Until(m.LastDay) > lastDayMax):
 		return apierror.Invalid("the last day must be within the next 100 years")
 	case m.Broker && len(m.Hosts) == 0:
@@ -157,8 +158,8 @@ func ListCertificates(c *session.Caller, m *protocol.CertList) (protocol.Message
 	return answer, nil
 }
 
-func certInfo(view *state.View, l state.RenewalChain, i int) protocol.CertInfo {
-	c, o := &l[i], state.Origin{}
+func certInfo(view *state.View, l certstate.RenewalChain, i int) protocol.CertInfo {
+	c, o := &l[i], certstate.Origin{}
 	if c.Enrolled {
 		o = view.Origin(l)
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/codec"
@@ -34,7 +36,7 @@ const (
 type deadLetterPage struct {
 	node   *session.Node
 	view   *state.View
-	group  *state.Group
+	group  *groupstate.Group
 	caller *session.Caller
 	memory *readbudget.Reservation // held from the first read on, except while the page waits for the bucket
 
@@ -95,7 +97,7 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 
 	// Hidden tells the client that the list may be incomplete. Skipping a record sets it too, because the group may have
 	// left its topic, or a deny rule may cover that.
-	page.answer.Hidden = !coversPatterns(c.Subject(), state.PatternsOf(&g.Spec), policy.Consume)
+	page.answer.Hidden = !coversPatterns(c.Subject(), groupstate.PatternsOf(&g.Spec), policy.Consume)
 
 	// m.ID and m.Offset say where the previous page has ended.
 	partitions := deadPartitions(view, g)
@@ -126,7 +128,7 @@ func ListDeadRecords(c *session.Caller, m *protocol.DeadList) (protocol.Message,
 }
 
 // deadPartitions returns the partitions in which a group can have dead records, by id.
-func deadPartitions(view *state.View, g *state.Group) (ids []topic.PartitionID) {
+func deadPartitions(view *state.View, g *groupstate.Group) (ids []topic.PartitionID) {
 	for id := range view.DeadPartitions(g.ID) {
 		if cur, _ := view.Cursor(g.ID, id); cur.ParkedCount() > 0 {
 			ids = append(ids, id)
@@ -190,7 +192,7 @@ func (p *deadLetterPage) addPartition(ctx context.Context, id topic.PartitionID,
 // addDeadLetters adds the group's dead letters in one partition of the dead-letter topic, unless they were replayed or
 // purged, and reports whether the page is full. Other groups and publishers may use the topic too, so it has to scan
 // and filter. The page also ends after deadScanBytes, even if it is empty, and before a read that fails.
-func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partition, cur *state.Cursor,
+func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *topicstate.Partition, cur *groupstate.Cursor,
 	from topic.Offset) (full bool, fail *apierror.Error) {
 	p.prefetch()
 	defer func() { p.deadLetters = nil }()
@@ -218,7 +220,7 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 
 		// Each dead letter is a batch of its own, whose epoch is the id of the group that wrote it.
 		isListed := func(epoch uint64, at topic.Offset) bool {
-			return state.GroupID(epoch) == p.group.ID && !cur.Settled(at)
+			return topic.GroupID(epoch) == p.group.ID && !cur.Settled(at)
 		}
 		for _, hidden := range p.reader.Hidden {
 			p.answer.Hidden = p.answer.Hidden || isListed(hidden.Epoch, hidden.From)
@@ -245,7 +247,7 @@ func (p *deadLetterPage) addDeadLetters(ctx context.Context, part *state.Partiti
 }
 
 // addDeadLetter adds one dead letter. It is Gone unless its original still exists in a topic of the group.
-func (p *deadLetterPage) addDeadLetter(ctx context.Context, part *state.Partition, b *batch.Batch) {
+func (p *deadLetterPage) addDeadLetter(ctx context.Context, part *topicstate.Partition, b *batch.Batch) {
 	o := b.Origin
 	r := &protocol.DeadRecord{Topic: o.Topic, Partition: o.Partition, Offset: int64(o.Offset), Attempts: o.Count,
 		Died: codec.TimeOf(b.TimeMs), Reason: o.Reason, Published: codec.TimeOf(o.TimeMs), Gone: true,
@@ -267,7 +269,7 @@ func (p *deadLetterPage) addDeadLetter(ctx context.Context, part *state.Partitio
 }
 
 // isRemoved reports whether the original of a dead letter was compacted away, or has expired and was erased.
-func (p *deadLetterPage) isRemoved(ctx context.Context, part *state.Partition, deadLetter *batch.Batch) bool {
+func (p *deadLetterPage) isRemoved(ctx context.Context, part *topicstate.Partition, deadLetter *batch.Batch) bool {
 	if !mayBeRemoved(part, deadLetter) {
 		return false
 	}
@@ -276,7 +278,7 @@ func (p *deadLetterPage) isRemoved(ctx context.Context, part *state.Partition, d
 }
 
 // mayBeRemoved reports whether the original of a dead letter could have been removed. Only then must it be read.
-func mayBeRemoved(part *state.Partition, deadLetter *batch.Batch) bool {
+func mayBeRemoved(part *topicstate.Partition, deadLetter *batch.Batch) bool {
 	var r batch.Record
 	records := batch.Records(deadLetter.Records)
 	at := deadLetter.Origin.Offset
@@ -317,10 +319,10 @@ func (p *deadLetterPage) upcoming(yield func(topic.PartitionID, topic.Offset) bo
 }
 
 // originOf returns the partition that a dead letter comes from, unless its topic was deleted since.
-func (p *deadLetterPage) originOf(deadLetter *batch.Batch) (state.Partition, bool) {
+func (p *deadLetterPage) originOf(deadLetter *batch.Batch) (topicstate.Partition, bool) {
 	o := deadLetter.Origin
 	if o == nil {
-		return state.Partition{}, false
+		return topicstate.Partition{}, false
 	}
 
 	// The records of a restored copy are older than their topic. Only their death shows that the topic existed.
@@ -331,7 +333,7 @@ func (p *deadLetterPage) originOf(deadLetter *batch.Batch) (state.Partition, boo
 
 	t, ok := p.view.Topic(topic.Name(o.Topic))
 	if !ok || t.CreatedMs > existedMs || int(o.Partition) >= len(t.Partitions) {
-		return state.Partition{}, false
+		return topicstate.Partition{}, false
 	}
 
 	return p.view.Partition(t.Partitions[o.Partition])

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -45,11 +46,11 @@ func SettleDeadRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.
 	var cmd []byte
 	switch m.Op {
 	case protocol.DeadReplay:
-		cmd = state.Encode(&state.ReplayDead{Group: name, ID: g.ID, Items: redeliveries(m.Items),
+		cmd = state.Encode(&groupstate.ReplayDead{Group: name, ID: g.ID, Items: redeliveries(m.Items),
 			By: string(c.Peer.Principal)})
 	case protocol.DeadPurge, protocol.DeadCheckPurge:
 		spans, deadLetters := spansOf(m.Items)
-		purge := state.PurgeDead{Group: name, ID: g.ID, Items: spans, By: string(c.Peer.Principal)}
+		purge := groupstate.PurgeDead{Group: name, ID: g.ID, Items: spans, By: string(c.Peer.Principal)}
 		if deadLetters { // Purging deletes them from the dead-letter topic, which needs a right on that topic.
 			if fail := c.Require(session.Managing, g.Spec.DeadLetterTopic()); fail != nil {
 				return nil, fail
@@ -107,37 +108,37 @@ func isHiddenPartition(c *session.Caller, id topic.PartitionID) bool {
 
 // settledAfter selects the dead letters that a group has settled once it has purged some items. The purge may delete
 // all of these, even if another group has written them.
-func settledAfter(c *session.Caller, g *state.Group, items []protocol.DeadItem) func(state.Position) bool {
-	purged := map[state.Position]bool{}
+func settledAfter(c *session.Caller, g *groupstate.Group, items []protocol.DeadItem) func(topic.Position) bool {
+	purged := map[topic.Position]bool{}
 	for _, item := range items {
 		purged[purgedPosition(item)] = true
 	}
 
 	view := c.Node.Replica.View()
-	return func(at state.Position) bool {
+	return func(at topic.Position) bool {
 		cursor, exists := view.Cursor(g.ID, at.Partition)
 		return purged[at] || exists && cursor.Settled(at.Offset)
 	}
 }
 
 // purgedPosition returns where the dead letter of an item is, or else its parked record.
-func purgedPosition(item protocol.DeadItem) state.Position {
+func purgedPosition(item protocol.DeadItem) topic.Position {
 	if item.DeadLetterID != 0 {
 		return positionOf(item.DeadLetterID, item.DeadLetterOffset)
 	}
 	return positionOf(item.ID, item.Offset)
 }
 
-func redeliveries(items []protocol.DeadItem) (list []state.ReplayItem) {
+func redeliveries(items []protocol.DeadItem) (list []groupstate.ReplayItem) {
 	for _, i := range items {
-		list = append(list, state.ReplayItem{Record: positionOf(i.ID, i.Offset),
+		list = append(list, groupstate.ReplayItem{Record: positionOf(i.ID, i.Offset),
 			DeadLetter: positionOf(i.DeadLetterID, i.DeadLetterOffset)})
 	}
 	return list
 }
 
 // spansOf merges adjacent records into spans, and reports whether there are dead letters among them.
-func spansOf(items []protocol.DeadItem) (list []state.Span, deadLetters bool) {
+func spansOf(items []protocol.DeadItem) (list []groupstate.Span, deadLetters bool) {
 	for _, i := range items {
 		at := purgedPosition(i)
 		deadLetters = deadLetters || i.DeadLetterID != 0
@@ -147,11 +148,11 @@ func spansOf(items []protocol.DeadItem) (list []state.Span, deadLetters bool) {
 			list[last].Count++
 			continue
 		}
-		list = append(list, state.Span{Position: at, Count: 1})
+		list = append(list, groupstate.Span{Position: at, Count: 1})
 	}
 	return list, deadLetters
 }
 
-func positionOf(id uint64, offset int64) state.Position {
-	return state.Position{Partition: topic.PartitionID(id), Offset: max(topic.Offset(offset), 0)}
+func positionOf(id uint64, offset int64) topic.Position {
+	return topic.Position{Partition: topic.PartitionID(id), Offset: max(topic.Offset(offset), 0)}
 }

@@ -5,13 +5,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // checkEndOfQueue refuses to turn a queue into a plain topic while a group can replay dead letters from it. A plain
 // topic does not track which records they stand for.
-func checkEndOfQueue(c *session.Caller, t *state.Topic, next *state.Spec) *apierror.Error {
+func checkEndOfQueue(c *session.Caller, t *topicstate.Topic, next *protocol.TopicSpec) *apierror.Error {
 	if !t.Spec.Queue || next.Queue {
 		return nil
 	}

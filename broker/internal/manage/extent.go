@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -22,7 +23,7 @@ type extent struct {
 	action  string
 	subject uint64           // tells the topic or group from a later one with the same name
 	counts  []uint64         // what the change takes; their number depends only on the action
-	ends    []state.Position // where a purge or a reset stops
+	ends    []topic.Position // where a purge or a reset stops
 }
 
 // token returns the action, and then all numbers, separated by dots. It needs no escaping in a URL.
@@ -60,7 +61,7 @@ func parseExtent(token, action string, counts int) (*extent, *apierror.Error) {
 
 	e := &extent{action: action, subject: numbers[0], counts: numbers[1 : 1+counts]}
 	for pair := range slices.Chunk(numbers[1+counts:], 2) {
-		e.ends = append(e.ends, state.Position{Partition: topic.PartitionID(pair[0]), Offset: topic.Offset(pair[1])})
+		e.ends = append(e.ends, topic.Position{Partition: topic.PartitionID(pair[0]), Offset: topic.Offset(pair[1])})
 	}
 	return e, nil
 }
@@ -99,17 +100,17 @@ func (e *extent) endsByPartition() map[topic.PartitionID]topic.Offset {
 const purgeAction = "purge"
 
 // purgeExtent returns the present ends of a topic.
-func purgeExtent(view *state.View, t *state.Topic) *extent {
+func purgeExtent(view *state.View, t *topicstate.Topic) *extent {
 	e := &extent{action: purgeAction, subject: uint64(t.Incarnation)}
 	for _, id := range t.Partitions {
-		e.ends = append(e.ends, state.Position{Partition: id, Offset: view.NextOffset(id)})
+		e.ends = append(e.ends, topic.Position{Partition: id, Offset: view.NextOffset(id)})
 	}
 	return e
 }
 
 // removalExtent counts all records that a topic has ever had, so that it grows even if retention deletes as many as
 // arrive. A scheduled record that is canceled makes no room for one that is stored.
-func removalExtent(view *state.View, t *state.Topic) *extent {
+func removalExtent(view *state.View, t *topicstate.Topic) *extent {
 	var appended, scheduled uint64
 	for _, id := range t.Partitions {
 		appended += uint64(view.NextOffset(id))
@@ -123,7 +124,7 @@ const alterAction = "alter"
 
 // alterExtent is for a change of settings that deletes some records at once. That includes the records that reach
 // max_age before the log time untilMs.
-func alterExtent(t *state.Topic, deleted uint64, untilMs int64) *extent {
+func alterExtent(t *topicstate.Topic, deleted uint64, untilMs int64) *extent {
 	return &extent{action: alterAction, subject: uint64(t.Incarnation), counts: []uint64{deleted, uint64(untilMs)}}
 }
 

@@ -2,6 +2,8 @@ package manage
 
 import (
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -11,7 +13,7 @@ const finishedReadBytes = 1 << 20
 
 // finishedJobs counts the stored jobs of a queue that one of its groups has finished. A new group would run them again.
 // The state does not know which ones are removed, so the count is too high if those lie behind many stored bytes.
-func finishedJobs(log *storage.Log, view *state.View, queue *state.Queue) (count uint64) {
+func finishedJobs(log *storage.Log, view *state.View, queue *groupstate.Queue) (count uint64) {
 	var buf []byte
 	bytesLeft := finishedReadBytes
 
@@ -40,7 +42,7 @@ func finishedJobs(log *storage.Log, view *state.View, queue *state.Queue) (count
 }
 
 // removedFrom counts the removed records of a batch, without those that retention has passed.
-func removedFrom(b *batch.Batch, p state.Partition) uint64 {
+func removedFrom(b *batch.Batch, p topicstate.Partition) uint64 {
 	removed := uint64(b.End() - max(b.BaseOffset, p.Low))
 	offsets := b.Offsets()
 	for range b.Len() {

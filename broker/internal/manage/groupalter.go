@@ -7,7 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
@@ -69,7 +69,7 @@ func AlterGroup(c *session.Caller, auth cluster.AuthVersion,
 		}
 	}
 
-	cmd := &state.AlterGroup{Name: name, Spec: m.Spec, Reset: reset, By: string(c.Peer.Principal)}
+	cmd := &groupstate.AlterGroup{Name: name, Spec: m.Spec, Reset: reset, By: string(c.Peer.Principal)}
 	_, index, fail := c.Do(auth, alterCommand(c, cmd, &next))
 	if fail != nil {
 		return nil, fail

@@ -6,6 +6,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -35,7 +36,7 @@ func ResetGroup(c *session.Caller, auth cluster.AuthVersion,
 	}
 
 	// The id and the reset count make the command fail if the group was replaced or reset meanwhile.
-	r, index, fail := c.Do(auth, state.Encode(&state.ResetGroup{Name: name, ID: g.ID, Resets: m.Resets,
+	r, index, fail := c.Do(auth, state.Encode(&groupstate.ResetGroup{Name: name, ID: g.ID, Resets: m.Resets,
 		Starts: starts, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail

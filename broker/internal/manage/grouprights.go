@@ -7,6 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -77,7 +78,7 @@ func forbiddenQueue(c *session.Caller, view *state.View, group topic.Name, patte
 
 	var forbidden, passed topic.Name
 	hasOwnTopic := false
-	view.TopicsOf(&state.GroupSpec{Topics: []string{pattern}}, func(t *state.Topic) bool {
+	view.TopicsOf(&protocol.GroupSpec{Topics: []string{pattern}}, func(t *topicstate.Topic) bool {
 		mayEmpty := func(s *policy.Subject) bool { return session.EmptyingQueue.Decide(s, t.Name).Allow }
 		isDenied := subject.Decide(policy.Consume, t.Name).Reason == policy.ReasonDenied
 

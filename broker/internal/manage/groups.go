@@ -12,6 +12,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
@@ -45,7 +47,7 @@ func CreateGroup(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
-	cmd := state.CreateGroup{Name: name, Spec: m.Spec, By: string(c.Peer.Principal)}
+	cmd := groupstate.CreateGroup{Name: name, Spec: m.Spec, By: string(c.Peer.Principal)}
 	if fail := startPositions(c, &cmd, m); fail != nil {
 		return nil, fail
 	}
@@ -62,7 +64,7 @@ func CreateGroup(c *session.Caller, auth cluster.AuthVersion,
 
 // requireClusterVersion refuses settings that must wait until an upgrade is finalized. The leader would refuse them
 // too, but only after the dead-letter topic was created, and a leader with an older release cannot name the remedy.
-func requireClusterVersion(c *session.Caller, spec *state.GroupSpec) *apierror.Error {
+func requireClusterVersion(c *session.Caller, spec *protocol.GroupSpec) *apierror.Error {
 	if c.Node.Replica.CheckGroupSettings(spec) == nil {
 		return nil
 	}
@@ -106,8 +108,8 @@ func missingTopic(c *session.Caller, groupName topic.Name, topics []string) *api
 }
 
 // refuseDeepPatterns refuses the patterns that cannot be matched cheaply. A group may keep those that it has.
-func refuseDeepPatterns(c *session.Caller, name topic.Name, spec *state.GroupSpec) *apierror.Error {
-	var kept state.GroupSpec
+func refuseDeepPatterns(c *session.Caller, name topic.Name, spec *protocol.GroupSpec) *apierror.Error {
+	var kept protocol.GroupSpec
 	if g, exists := c.Node.Replica.View().Group(name); exists {
 		kept = g.Spec
 	}
@@ -127,13 +129,13 @@ func checkDepth(patterns, kept []string) *apierror.Error {
 
 // startPositions sets where a new group starts. The state machine fills in the first and last offsets; other positions
 // are looked up here.
-func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.GroupCreate) *apierror.Error {
+func startPositions(c *session.Caller, cmd *groupstate.CreateGroup, m *protocol.GroupCreate) *apierror.Error {
 	switch m.Start {
 	case protocol.StartLatest:
-		cmd.Start = state.StartAtEnd
+		cmd.Start = groupstate.StartAtEnd
 		return nil
 	case protocol.StartEarliest:
-		cmd.Start = state.StartAtEarliest
+		cmd.Start = groupstate.StartAtEarliest
 		return nil
 	}
 
@@ -146,7 +148,7 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 	}
 
 	matched := 0
-	var hidden []state.Position
+	var hidden []topic.Position
 	starts := c.Starts(m.Start, m.Value, slices.Values(partitions))
 	for _, t := range topics {
 		// Topics that the caller may not see get positions too. But they are not counted and their errors are ignored,
@@ -166,7 +168,7 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 				return startFail
 			}
 
-			switch position := (state.Position{Partition: id, Offset: at}); {
+			switch position := (topic.Position{Partition: id, Offset: at}); {
 			case startFail != nil || at == 0: // A partition without a position starts at its first record.
 			case visible:
 				cmd.Starts = append(cmd.Starts, position)
@@ -180,18 +182,18 @@ func startPositions(c *session.Caller, cmd *state.CreateGroup, m *protocol.Group
 	case m.Start == protocol.StartOffset && matched != 1:
 		return apierror.Invalid("a start offset needs exactly one partition, but the group has %d; start at earliest, "+
 			"latest or a time, then set each partition's offset with 'waxwing group reset'", matched)
-	case len(cmd.Starts) > state.PositionsMax:
+	case len(cmd.Starts) > field.PositionsMax:
 		return tooManyPositions()
 	}
 
-	cmd.Starts = append(cmd.Starts, hidden[:min(len(hidden), state.PositionsMax-len(cmd.Starts))]...)
+	cmd.Starts = append(cmd.Starts, hidden[:min(len(hidden), field.PositionsMax-len(cmd.Starts))]...)
 	return nil
 }
 
 func tooManyPositions() *apierror.Error {
 	return apierror.New(protocol.CodeLimit,
 		fmt.Sprintf("more than %d partitions would start at their own position; start at the earliest or latest "+
-			"record, and then reset one topic at a time", state.PositionsMax)).WithLimit("group_partitions")
+			"record, and then reset one topic at a time", field.PositionsMax)).WithLimit("group_partitions")
 }
 
 // GetGroup shows a group, its positions, and its leased, retried and scheduled records.
@@ -250,7 +252,7 @@ func measureGroup(c *session.Caller, name topic.Name) (protocol.Message, *apierr
 }
 
 // judgeNative returns the dead records and the troubles of a group, as far as the caller may know them.
-func judgeNative(c *session.Caller, view *state.View, g *state.Group, lag group.Lag,
+func judgeNative(c *session.Caller, view *state.View, g *groupstate.Group, lag group.Lag,
 	leases *group.LeaseCounts) (group.DeadCount, []protocol.GroupTrouble) {
 	viewer := deadViewer(c.Subject(), g)
 	dead := group.CountDead(view, g, viewer)
@@ -260,11 +262,11 @@ func judgeNative(c *session.Caller, view *state.View, g *state.Group, lag group.
 }
 
 // countDead counts those dead records of a group that a subject may know of.
-func countDead(subject *policy.Subject, view *state.View, g *state.Group) group.DeadCount {
+func countDead(subject *policy.Subject, view *state.View, g *groupstate.Group) group.DeadCount {
 	return group.CountDead(view, g, deadViewer(subject, g))
 }
 
-func deadViewer(subject *policy.Subject, g *state.Group) group.DeadViewer {
+func deadViewer(subject *policy.Subject, g *groupstate.Group) group.DeadViewer {
 	return group.DeadViewer{
 		SeesWork:        func(name topic.Name) bool { return seesWork(subject, g, name) },
 		SeesAllWork:     seesAllWork(subject, g),
@@ -315,7 +317,7 @@ func ListGroups(c *session.Caller, m *protocol.GroupList) (protocol.Message, *ap
 func PauseGroup(c *session.Caller, auth cluster.AuthVersion,
 	m *protocol.GroupPause) (protocol.Message, *apierror.Error) {
 	name := topic.Name(m.Name)
-	cmd := &state.PauseGroup{Name: name, Paused: m.Paused, By: string(c.Peer.Principal)}
+	cmd := &groupstate.PauseGroup{Name: name, Paused: m.Paused, By: string(c.Peer.Principal)}
 	_, index, fail := c.Do(auth, state.Encode(cmd))
 	if fail != nil {
 		return nil, fail
@@ -341,13 +343,13 @@ func DeleteGroup(c *session.Caller, auth cluster.AuthVersion,
 		}
 	}
 
-	removal := state.DeleteGroup{Name: name, By: string(c.Peer.Principal)}
+	removal := groupstate.DeleteGroup{Name: name, By: string(c.Peer.Principal)}
 	cmd := state.Encode(&removal)
 	if m.Prune {
 		cmd = state.Encode(&state.PruneGroup{DeleteGroup: removal})
 	}
 	if _, ok := c.Node.Replica.View().KafkaGroup(name); ok {
-		cmd = state.Encode(&state.DeleteKafkaGroup{Group: name, By: string(c.Peer.Principal)})
+		cmd = state.Encode(&groupstate.DeleteKafkaGroup{Group: name, By: string(c.Peer.Principal)})
 	}
 
 	_, index, fail := c.Do(auth, cmd)
@@ -394,17 +396,17 @@ func groupAnswer(c *session.Caller, index uint64, created bool, name topic.Name)
 			a.Info.Positions = append(a.Info.Positions, position)
 		}
 
-		if len(a.Info.Positions) >= state.PositionsMax {
+		if len(a.Info.Positions) >= field.PositionsMax {
 			break
 		}
 	}
 
 	// The loop stops only between topics, so the last one may have exceeded the limit.
-	a.Info.Positions = a.Info.Positions[:min(len(a.Info.Positions), state.PositionsMax)]
+	a.Info.Positions = a.Info.Positions[:min(len(a.Info.Positions), field.PositionsMax)]
 	return a, nil
 }
 
-func groupInfo(g *state.Group) protocol.GroupInfo {
+func groupInfo(g *groupstate.Group) protocol.GroupInfo {
 	return protocol.GroupInfo{Name: string(g.Name), Created: codec.TimeOf(g.CreatedMs), CreatedBy: g.CreatedBy,
 		Kind: protocol.GroupNative, Paused: g.Paused, GroupSpec: g.Spec}
 }
@@ -414,7 +416,7 @@ func measureLag(c *session.Caller, view *state.View, g anyGroup, info *protocol.
 	measure func(topic.PartitionID) group.Lag) (total group.Lag) {
 	n := c.Node
 	list := info.Positions
-	sum := &protocol.GroupLag{Incomplete: len(list) == state.PositionsMax || !g.isVisible(c.Subject(), view)}
+	sum := &protocol.GroupLag{Incomplete: len(list) == field.PositionsMax || !g.isVisible(c.Subject(), view)}
 
 	// One answer may read only a limited amount. A random order keeps the same busy partitions from using it up every
 	// time.
@@ -439,7 +441,7 @@ func measureLag(c *session.Caller, view *state.View, g anyGroup, info *protocol.
 }
 
 // rankLags sums up measured positions by their rank. The rank of the unlisted topics appears only if it has a topic.
-func rankLags(spec *state.GroupSpec, positions []protocol.GroupPosition) (lags []protocol.RankLag) {
+func rankLags(spec *protocol.GroupSpec, positions []protocol.GroupPosition) (lags []protocol.RankLag) {
 	if len(spec.Ranks) == 0 {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -14,7 +15,7 @@ import (
 )
 
 // addWork adds the retries and the scheduled records of a group to info, for the topics that the caller may see.
-func addWork(c *session.Caller, view *state.View, g *state.Group, info *protocol.GroupInfo) {
+func addWork(c *session.Caller, view *state.View, g *groupstate.Group, info *protocol.GroupInfo) {
 	subject := c.Subject()
 
 	// A retry that a member is working on must not be listed as waiting too. Its lease has the number of the current

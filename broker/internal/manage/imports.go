@@ -7,7 +7,12 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/importstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -52,11 +57,12 @@ func beginCommand(c *session.Caller, m *protocol.ImportBegin) (*state.BeginImpor
 	limits := &c.Node.Limits
 	cmd := &state.BeginImport{Name: topic.Name(m.Name), Spec: m.Spec, CreatedMs: m.CreatedMs, AddedMs: m.AddedMs,
 		By: string(c.Peer.Principal), TopicsMax: uint64(limits.Topics), PartitionsMax: uint64(limits.Partitions)}
-	cmd.Source = state.ImportSource{Cluster: m.Source.Cluster, Index: m.Source.Index, Chain: state.Chain(m.Source.Chain),
+	cmd.Source = importstate.ImportSource{Cluster: m.Source.Cluster, Index: m.Source.Index,
+		Chain: timeline.Chain(m.Source.Chain),
 		Topic: from, Incarnation: topic.Incarnation(m.Source.Incarnation)}
 
 	for _, r := range m.Ranges {
-		cmd.Ranges = append(cmd.Ranges, state.OffsetRange{From: topic.Offset(r.From), End: topic.Offset(r.End)})
+		cmd.Ranges = append(cmd.Ranges, topic.OffsetRange{From: topic.Offset(r.From), End: topic.Offset(r.End)})
 	}
 
 	return cmd, c.CheckSettings(cmd.Name, cmd.Spec)
@@ -70,7 +76,7 @@ func StagePositions(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
-	cmd := &state.StagePositions{Import: imp.ID, Number: m.Number, Chunk: m.Piece, By: imp.By}
+	cmd := &groupstate.StagePositions{Import: imp.ID, Number: m.Number, Chunk: m.Piece, By: imp.By}
 	return importStep(c, auth, state.Encode(cmd))
 }
 
@@ -122,7 +128,7 @@ func tightestQuota(n *session.Node, name topic.Name) (bytes, used uint64) {
 }
 
 // placementOf plans the end of an import, with the caller's rights on groups. A finished import has no plan.
-func placementOf(c *session.Caller, name string, id uint64) (*state.RestoredOffsets, *apierror.Error) {
+func placementOf(c *session.Caller, name string, id uint64) (*groupstate.RestoredOffsets, *apierror.Error) {
 	// The chunks may have come through another node, and a group that is missing here would escape the check of rights.
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, fail
@@ -151,7 +157,7 @@ func placementOf(c *session.Caller, name string, id uint64) (*state.RestoredOffs
 		return session.ManagingGroup.Decide(subject, group).Allow
 	}
 
-	plan, err := view.PlanRestoredOffsets(imp.ID, imp.Name, manages)
+	plan, err := view.PlanRestoredOffsets(imp.ID, imp.Name, view.LeastMemory(), manages)
 	if err != nil {
 		return nil, apierror.Invalid("restore topic %s: %v", name, err)
 	}
@@ -164,7 +170,7 @@ func placementOf(c *session.Caller, name string, id uint64) (*state.RestoredOffs
 
 // mayRevive reports whether a subject may give a pruned group its dead-letter topic, and attach it to all its queues. A
 // missing dead-letter topic is not created, because that would take the name from its own restore.
-func mayRevive(subject *policy.Subject, view *state.View, g *state.Group) bool {
+func mayRevive(subject *policy.Subject, view *state.View, g *groupstate.Group) bool {
 	name := g.Spec.DeadLetterTopic()
 	mayChoose := session.Publishing.Decide(subject, name).Allow && session.Managing.Decide(subject, name).Allow
 	if name != "" && !mayChoose {
@@ -181,7 +187,7 @@ func mayRevive(subject *policy.Subject, view *state.View, g *state.Group) bool {
 		return false
 	}
 
-	mayNotEmpty := func(queue *state.Topic) bool { return !session.EmptyingQueue.Decide(subject, queue.Name).Allow }
+	mayNotEmpty := func(queue *topicstate.Topic) bool { return !session.EmptyingQueue.Decide(subject, queue.Name).Allow }
 	return !slices.ContainsFunc(view.QueuesOf(&g.Spec), mayNotEmpty)
 }
 
@@ -250,9 +256,9 @@ func importStep(c *session.Caller, auth cluster.AuthVersion, cmd []byte) (protoc
 
 // doChecked is Caller.Do for a command with values straight from a client. The leader would log a value out of range as
 // a fault of this program.
-func doChecked(c *session.Caller, auth cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
+func doChecked(c *session.Caller, auth cluster.AuthVersion, cmd []byte) (apply.Result, uint64, *apierror.Error) {
 	if state.Check(cmd) != nil {
-		return state.Result{}, 0, apierror.Invalid("an offset, time, setting or chunk is out of range; see PROTOCOL.md")
+		return apply.Result{}, 0, apierror.Invalid("an offset, time, setting or chunk is out of range; see PROTOCOL.md")
 	}
 
 	return c.Do(auth, cmd)

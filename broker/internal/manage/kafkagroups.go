@@ -11,6 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -59,7 +61,7 @@ func (g anyGroup) info(subject *policy.Subject, view *state.View) protocol.Group
 }
 
 // kafkaGroupTopics returns the topics in which a group has positions that the subject may see, up to the limit.
-func kafkaGroupTopics(subject *policy.Subject, view *state.View, g *state.KafkaGroup, limit int) (names []string) {
+func kafkaGroupTopics(subject *policy.Subject, view *state.View, g *groupstate.KafkaGroup, limit int) (names []string) {
 	for p := range kafkasession.VisibleOffsets(subject, view, view.KafkaPositions(g)) {
 		if i, found := slices.BinarySearch(names, string(p.Topic)); !found {
 			names = slices.Insert(names, i, string(p.Topic))
@@ -72,12 +74,12 @@ func kafkaGroupTopics(subject *policy.Subject, view *state.View, g *state.KafkaG
 }
 
 // kafkaGroupAnswer shows the positions of a group, and counts the stored members.
-func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) *protocol.ConsumerGroup {
+func kafkaGroupAnswer(c *session.Caller, view *state.View, g *groupstate.KafkaGroup) *protocol.ConsumerGroup {
 	subject := c.Subject()
 	a := &protocol.ConsumerGroup{Applied: view.Applied(), Info: anyGroup{Kafka: g}.info(subject, view)}
 	a.Info.Members = protocol.GroupMembers{Known: true, Count: uint64(len(g.Members))}
 	for p, o := range kafkasession.VisibleOffsets(subject, view, view.KafkaPositions(g)) {
-		if len(a.Info.Positions) == state.PositionsMax {
+		if len(a.Info.Positions) == field.PositionsMax {
 			break
 		}
 		a.Info.Positions = append(a.Info.Positions, protocol.GroupPosition{Topic: string(p.Topic), Partition: p.Index,
@@ -91,7 +93,7 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 	lag := measureLag(c, view, anyGroup{Kafka: g}, &a.Info, func(id topic.PartitionID) group.Lag {
 		o, committed := g.Offset(id)
 		if !committed {
-			o = &state.CommittedOffset{Partition: id}
+			o = &groupstate.CommittedOffset{Partition: id}
 		}
 		return reader.Kafka(o)
 	})
@@ -103,13 +105,13 @@ func kafkaGroupAnswer(c *session.Caller, view *state.View, g *state.KafkaGroup) 
 
 // resetKafkaGroup commits offsets in the topic that m names, or else in all topics in which the group has positions.
 // The group must have no members, because they keep their positions in memory.
-func resetKafkaGroup(c *session.Caller, auth cluster.AuthVersion, g *state.KafkaGroup,
+func resetKafkaGroup(c *session.Caller, auth cluster.AuthVersion, g *groupstate.KafkaGroup,
 	m *protocol.GroupReset) (protocol.Message, *apierror.Error) {
 	view := c.Node.Replica.View()
-	spec := &state.GroupSpec{Topics: []string{m.Topic}}
+	spec := &protocol.GroupSpec{Topics: []string{m.Topic}}
 	if _, err := topic.ParseName(m.Topic); err != nil {
 		// One more than the limit makes planReset refuse, instead of resetting only some topics.
-		spec.Topics = kafkaGroupTopics(c.Subject(), view, g, state.PositionsMax+1)
+		spec.Topics = kafkaGroupTopics(c.Subject(), view, g, field.PositionsMax+1)
 	}
 
 	plan, starts, fail := planReset(c, view, anyGroup{Kafka: g}, spec, m)
@@ -117,15 +119,15 @@ func resetKafkaGroup(c *session.Caller, auth cluster.AuthVersion, g *state.Kafka
 		return plan, fail
 	}
 
-	cmd := state.CommitOffsets{Group: g.Name, By: string(c.Peer.Principal)}
+	cmd := groupstate.CommitOffsets{Group: g.Name, By: string(c.Peer.Principal)}
 	for _, s := range starts {
-		cmd.Offsets = append(cmd.Offsets, state.CommittedOffset{Partition: s.Partition, Offset: s.Offset})
+		cmd.Offsets = append(cmd.Offsets, groupstate.CommittedOffset{Partition: s.Partition, Offset: s.Offset})
 	}
 
 	if fail := kafkasession.AttachGroup(c, auth, g.Name, cmd.Offsets); fail != nil {
 		return nil, fail
 	}
-	if _, plan.Applied, fail = c.Do(auth, state.Encode(&state.ResetOffsets{CommitOffsets: cmd})); fail != nil {
+	if _, plan.Applied, fail = c.Do(auth, state.Encode(&groupstate.ResetOffsets{CommitOffsets: cmd})); fail != nil {
 		return nil, fail
 	}
 

@@ -6,6 +6,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -13,7 +15,7 @@ import (
 
 // describeKafkaGroup is kafkaGroupAnswer with what lists leave out: the stored members with their partitions, the
 // queues to which the group is not attached, and its state.
-func describeKafkaGroup(c *session.Caller, view *state.View, g *state.KafkaGroup) *protocol.ConsumerGroup {
+func describeKafkaGroup(c *session.Caller, view *state.View, g *groupstate.KafkaGroup) *protocol.ConsumerGroup {
 	members := g.Members[:min(len(g.Members), protocol.GroupMembersMax)]
 
 	// The search comes first, so that a request holds no answer while it waits for its turn.
@@ -32,7 +34,7 @@ func describeKafkaGroup(c *session.Caller, view *state.View, g *state.KafkaGroup
 	info.KafkaInfo.More = more
 
 	for _, m := range members {
-		revoking := slices.ContainsFunc(m.Owned, func(p state.OwnedPartition) bool { return p.Revoking })
+		revoking := slices.ContainsFunc(m.Owned, func(p groupstate.OwnedPartition) bool { return p.Revoking })
 		info.Members.List = append(info.Members.List, protocol.GroupMember{ID: m.ID, Identity: m.Principal,
 			InstanceID: m.InstanceID, ClientID: m.ClientID, Host: m.Host, Away: m.Away, Revoking: revoking})
 	}
@@ -67,14 +69,14 @@ func KafkaStatus(n *session.Node) func(topic.Name) *protocol.KafkaGroupInfo {
 }
 
 // visibleAssignments returns the partitions of members in the topics that the subject may use. It ends after
-// state.PositionsMax partitions, and reports whether there are more.
+// field.PositionsMax partitions, and reports whether there are more.
 func visibleAssignments(subject *policy.Subject, view *state.View, protocolType string,
-	members []state.KafkaMember) (list []protocol.KafkaAssignment, more bool) {
-	left := state.PositionsMax
+	members []groupstate.KafkaMember) (list []protocol.KafkaAssignment, more bool) {
+	left := field.PositionsMax
 	var hidden topic.Name // The last hidden topic saves asking the policy for each of its partitions.
 	for _, m := range members {
 		byTopic := map[topic.Name][]uint32{}
-		for name, index := range m.Partitions(view, protocolType) {
+		for name, index := range m.Partitions(&view.TopicView, protocolType) {
 			if name == hidden || !session.MayUse(subject, name) {
 				hidden = name
 				continue

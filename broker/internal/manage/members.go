@@ -7,7 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -24,7 +24,7 @@ func ClusterStatus(c *session.Caller, _ *protocol.ClusterStatus) (protocol.Messa
 // nearRatio is the use of a limit from which the status names it, as the alert WaxwingLimitNear does.
 const nearRatio = 0.8
 
-func nearLimits(uses []state.Use) (list []string) {
+func nearLimits(uses []apply.Use) (list []string) {
 	for _, use := range uses {
 		if use.Ratio() >= nearRatio {
 			list = append(list, fmt.Sprintf("%s (%d %%)", use.Limit, int(100*use.Ratio())))

@@ -8,7 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -29,8 +29,9 @@ func ApplyPolicy(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail
 	}
 
-	r, index, fail := c.Do(auth, c.Node.Replica.PolicyCommand(&state.SetPolicy{Expect: m.Expect, Document: m.Document,
-		By: string(c.Peer.Principal)}))
+	r, index, fail := c.Do(auth, c.Node.Replica.PolicyCommand(&policystate.SetPolicy{Expect: m.Expect,
+		Document: m.Document,
+		By:       string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
 	}

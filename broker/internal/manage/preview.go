@@ -10,6 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -42,7 +44,7 @@ func PreviewTopic(c *session.Caller, m *protocol.TopicPreview) (protocol.Message
 	}
 
 	action := "remove it"
-	var next state.Spec
+	var next protocol.TopicSpec
 	switch {
 	case m.Alter && m.Purge, m.Detach != "" && (m.Alter || m.Purge):
 		return nil, apierror.Invalid("set only one of purge, alter and detach")
@@ -116,7 +118,7 @@ type preview struct {
 	caller *session.Caller
 	view   *state.View
 	lag    *group.LagReader
-	topic  *state.Topic
+	topic  *topicstate.Topic
 	purge  bool
 
 	becomesQueue bool
@@ -244,7 +246,7 @@ func (p *preview) groupLine(name topic.Name, unclaimed uint64) string {
 
 // formerDeadJobs counts the jobs that a former queue may park when it becomes a queue again. It parks each one whose
 // dead letter is gone, because it cannot tell who has deleted that.
-func (p *preview) formerDeadJobs(g *state.Group) (count int) {
+func (p *preview) formerDeadJobs(g *groupstate.Group) (count int) {
 	if !p.becomesQueue {
 		return 0
 	}
@@ -264,7 +266,7 @@ func (p *preview) kafkaGroupLine(name topic.Name) string {
 	for _, id := range p.topic.Partitions {
 		offset, committed := g.Offset(id)
 		if !committed {
-			offset = &state.CommittedOffset{Partition: id}
+			offset = &groupstate.CommittedOffset{Partition: id}
 		}
 		pending += p.lag.Kafka(offset).Records + p.held(id)
 	}
@@ -282,7 +284,7 @@ func (p *preview) held(id topic.PartitionID) uint64 {
 }
 
 // died counts the records of a topic that a group has parked, and those that it may have copied to dead letters.
-func (p *preview) died(g *state.Group, t *state.Topic) (parked, copied uint64) {
+func (p *preview) died(g *groupstate.Group, t *topicstate.Topic) (parked, copied uint64) {
 	var all uint64
 	for _, id := range t.Partitions {
 		cursor, _ := p.view.Cursor(g.ID, id)
@@ -294,8 +296,8 @@ func (p *preview) died(g *state.Group, t *state.Topic) (parked, copied uint64) {
 }
 
 // copiedBy counts the records of all its present topics that a group may have copied to dead letters.
-func (p *preview) copiedBy(g *state.Group) (count uint64) {
-	p.view.TopicsOf(&g.Spec, func(source *state.Topic) bool {
+func (p *preview) copiedBy(g *groupstate.Group) (count uint64) {
+	p.view.TopicsOf(&g.Spec, func(source *topicstate.Topic) bool {
 		_, copied := p.died(g, source)
 		count += copied
 		return true
@@ -320,7 +322,7 @@ func (p *preview) unclaimed() (count uint64) {
 
 // openDeadLetters counts the records in a group's dead-letter topic that it has neither replayed nor purged. Some of
 // them may belong to other groups.
-func (p *preview) openDeadLetters(g *state.Group) (count uint64) {
+func (p *preview) openDeadLetters(g *groupstate.Group) (count uint64) {
 	t, ok := p.view.Topic(g.Spec.DeadLetterTopic())
 	if !ok {
 		return 0

@@ -5,12 +5,14 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // deadPurgeLines says what a purge of dead records would delete, and what would stay.
-func deadPurgeLines(c *session.Caller, g *state.Group, purge *state.PurgeDead, items []protocol.DeadItem) []string {
+func deadPurgeLines(c *session.Caller, g *groupstate.Group, purge *groupstate.PurgeDead,
+	items []protocol.DeadItem) []string {
 	view := c.Node.Replica.View()
 	lows := view.LowsAfterPurge(g, purge)
 	var lettersGo, lettersStay, originalsGo, originalsStay bool

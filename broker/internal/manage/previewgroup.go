@@ -8,6 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -65,7 +67,7 @@ type groupLoss struct {
 	subject *policy.Subject
 	view    *state.View
 	name    topic.Name
-	native  *state.Group // nil for a Kafka group
+	native  *groupstate.Group // nil for a Kafka group
 	id      uint64
 	action  string
 
@@ -125,11 +127,11 @@ func detachLoss(c *session.Caller, view *state.View, queue, name topic.Name) (*g
 }
 
 // alterLoss returns what a group would give up with other settings.
-func alterLoss(c *session.Caller, view *state.View, g *state.Group, next *state.GroupSpec) *groupLoss {
+func alterLoss(c *session.Caller, view *state.View, g *groupstate.Group, next *protocol.GroupSpec) *groupLoss {
 	l := &groupLoss{subject: c.Subject(), view: view, name: g.Name, native: g, id: uint64(g.ID), action: alterGroupAction}
 	movesDeadLetters := g.Spec.DeadLetter != "" && g.Spec.DeadLetter != next.DeadLetter
 
-	leavesTopic := slices.ContainsFunc(c.TopicsOf(view, &g.Spec), func(t *state.Topic) bool {
+	leavesTopic := slices.ContainsFunc(c.TopicsOf(view, &g.Spec), func(t *topicstate.Topic) bool {
 		return !next.Matches(t.Name) && session.MayUse(l.subject, t.Name)
 	})
 	if !leavesTopic && !movesDeadLetters {
@@ -138,7 +140,7 @@ func alterLoss(c *session.Caller, view *state.View, g *state.Group, next *state.
 
 	c.Search(func() {
 		for _, queue := range view.CountingQueues(g.Name) {
-			if !state.UsesTopic(next, queue.Name) {
+			if !groupstate.UsesTopic(next, queue.Name) {
 				l.leave(queue)
 			} else if movesDeadLetters {
 				l.loseOriginals(queue)
@@ -150,7 +152,7 @@ func alterLoss(c *session.Caller, view *state.View, g *state.Group, next *state.
 }
 
 // leave adds a queue that will keep nothing for the group.
-func (l *groupLoss) leave(t *state.Topic) {
+func (l *groupLoss) leave(t *topicstate.Topic) {
 	if !session.MayUse(l.subject, t.Name) {
 		return
 	}
@@ -178,7 +180,7 @@ func (l *groupLoss) leave(t *state.Topic) {
 }
 
 // loseOriginals adds a queue that keeps jobs only while the group can replay their dead letters.
-func (l *groupLoss) loseOriginals(t *state.Topic) {
+func (l *groupLoss) loseOriginals(t *topicstate.Topic) {
 	if !session.MayUse(l.subject, t.Name) {
 		return
 	}
@@ -208,7 +210,7 @@ func (l *groupLoss) loseDeadRecords() {
 }
 
 // hidesWork reports whether exact counts would tell the caller what the group's filters have matched.
-func (l *groupLoss) hidesWork(t *state.Topic) bool {
+func (l *groupLoss) hidesWork(t *topicstate.Topic) bool {
 	return l.native != nil && !seesWork(l.subject, l.native, t.Name)
 }
 
@@ -242,7 +244,7 @@ func (l *groupLoss) response() *protocol.TopicLoss {
 }
 
 // storedOffsets counts the offsets of a topic that retention has not passed.
-func storedOffsets(view *state.View, t *state.Topic) (count uint64) {
+func storedOffsets(view *state.View, t *topicstate.Topic) (count uint64) {
 	for _, id := range t.Partitions {
 		p, _ := view.Partition(id)
 		count += uint64(p.Next - p.Low)

@@ -8,6 +8,9 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/field"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -26,8 +29,8 @@ type resetPlanner struct {
 	request *protocol.GroupReset
 
 	moves                   []protocol.GroupMove
-	ends                    []state.Position // where the group is afterward
-	starts                  []state.Position // those of ends that the command sets
+	ends                    []topic.Position // where the group is afterward
+	starts                  []topic.Position // those of ends that the command sets
 	again, skipped, deleted uint64
 	replays                 uint64
 	deletedFrom             map[topic.Name]uint64 // the jobs that each queue may delete
@@ -35,12 +38,12 @@ type resetPlanner struct {
 
 // planReset returns the plan for the client, and the new positions for the command. spec has the group's topics. With
 // the token of an earlier plan, the positions are those of that plan.
-func planReset(c *session.Caller, view *state.View, g anyGroup, spec *state.GroupSpec,
-	m *protocol.GroupReset) (*protocol.GroupPlan, []state.Position, *apierror.Error) {
+func planReset(c *session.Caller, view *state.View, g anyGroup, spec *protocol.GroupSpec,
+	m *protocol.GroupReset) (*protocol.GroupPlan, []topic.Position, *apierror.Error) {
 	r := &resetPlanner{caller: c, view: view, group: g, request: m, deletedFrom: map[topic.Name]uint64{}}
 
 	ids := r.selectPartitions(spec)
-	if len(ids) > state.PositionsMax {
+	if len(ids) > field.PositionsMax {
 		return nil, nil, tooManyPositions()
 	}
 
@@ -92,7 +95,7 @@ func planReset(c *session.Caller, view *state.View, g anyGroup, spec *state.Grou
 }
 
 // selectPartitions returns the partitions that the request names. It omits topics that the caller may not see.
-func (r *resetPlanner) selectPartitions(spec *state.GroupSpec) (ids []topic.PartitionID) {
+func (r *resetPlanner) selectPartitions(spec *protocol.GroupSpec) (ids []topic.PartitionID) {
 	m := r.request
 	subject := r.caller.Subject()
 
@@ -159,8 +162,8 @@ func (r *resetPlanner) addConfirmed(ids []topic.PartitionID) *apierror.Error {
 }
 
 // keep leaves a partition as it is. Setting the same position again would forget what is settled beyond it.
-func (r *resetPlanner) keep(part state.Partition, at topic.Offset) {
-	r.ends = append(r.ends, state.Position{Partition: part.ID, Offset: at})
+func (r *resetPlanner) keep(part topicstate.Partition, at topic.Offset) {
+	r.ends = append(r.ends, topic.Position{Partition: part.ID, Offset: at})
 	r.moves = append(r.moves, protocol.GroupMove{Topic: string(part.Topic), Partition: part.Index, From: int64(at),
 		To: int64(at), End: int64(part.Next)})
 }
@@ -197,9 +200,9 @@ func (r *resetPlanner) addDeleted(queue topic.Name, jobs uint64) {
 
 // cursor returns the group's position in a partition. If the caller may not learn what the group's filters have
 // matched, it has only the ack floor, and isExact is false.
-func (r *resetPlanner) cursor(part state.Partition) (cursor *state.Cursor, isExact bool) {
+func (r *resetPlanner) cursor(part topicstate.Partition) (cursor *groupstate.Cursor, isExact bool) {
 	if g := r.group.Kafka; g != nil {
-		at := state.CommittedOffset{Partition: part.ID, Offset: part.Low}
+		at := groupstate.CommittedOffset{Partition: part.ID, Offset: part.Low}
 		if o, committed := g.Offset(part.ID); committed {
 			at.Offset = max(o.Offset, part.Low)
 		}
@@ -208,13 +211,13 @@ func (r *resetPlanner) cursor(part state.Partition) (cursor *state.Cursor, isExa
 
 	cursor, _ = r.view.Cursor(r.group.Native.ID, part.ID)
 	if !seesWork(r.caller.Subject(), r.group.Native, part.Topic) {
-		return &state.Cursor{AckFloor: cursor.AckFloor}, false
+		return &groupstate.Cursor{AckFloor: cursor.AckFloor}, false
 	}
 	return cursor, true
 }
 
 // add checks and counts the move in one partition.
-func (r *resetPlanner) add(part state.Partition, to topic.Offset) *apierror.Error {
+func (r *resetPlanner) add(part topicstate.Partition, to topic.Offset) *apierror.Error {
 	// A queue deletes the records that its groups have passed, so a reset needs a right on the queue.
 	name := topic.Name(r.request.Name)
 	if fail := r.caller.RequireOnQueue(part.Topic, name); fail != nil {
@@ -240,7 +243,7 @@ func (r *resetPlanner) add(part state.Partition, to topic.Offset) *apierror.Erro
 
 	isAttached := r.view.Attachment(t.Name, name) != nil
 	if isExact && isAttached && again > 0 {
-		again -= int64(r.view.Queue(t).FinishedJobs(part.ID).Count(state.OffsetRange{From: to, End: part.Next}))
+		again -= int64(r.view.Queue(t).FinishedJobs(part.ID).Count(topic.OffsetRange{From: to, End: part.Next}))
 	}
 	again = max(again, 0)
 
@@ -255,8 +258,8 @@ func (r *resetPlanner) add(part state.Partition, to topic.Offset) *apierror.Erro
 
 	r.again += uint64(again)
 	r.skipped += skipped
-	r.ends = append(r.ends, state.Position{Partition: part.ID, Offset: to})
-	r.starts = append(r.starts, state.Position{Partition: part.ID, Offset: to})
+	r.ends = append(r.ends, topic.Position{Partition: part.ID, Offset: to})
+	r.starts = append(r.starts, topic.Position{Partition: part.ID, Offset: to})
 	r.moves = append(r.moves, protocol.GroupMove{Topic: string(part.Topic), Partition: part.Index,
 		From: int64(cursor.AckFloor), To: int64(to), End: int64(part.Next), Again: again, Skipped: int64(skipped)})
 	return nil

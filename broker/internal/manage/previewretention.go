@@ -7,8 +7,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -59,7 +59,7 @@ func checkConfirmedRetention(c *session.Caller, m *protocol.TopicAlter) *apierro
 
 // retention says what the topic would delete with other settings, and returns the most records that go at once. That
 // includes those that reach max_age before the log time untilMs.
-func (p *preview) retention(next *state.Spec, untilMs int64) (lines []string, atOnce uint64) {
+func (p *preview) retention(next *protocol.TopicSpec, untilMs int64) (lines []string, atOnce uint64) {
 	old := &p.topic.Spec
 	lowersAge := setting.IsTighter(next.MaxAge, old.MaxAge)
 
@@ -145,7 +145,7 @@ func spellAge(age time.Duration) string {
 }
 
 // lowByAge returns an offset from which a limit on the age keeps all records. It does not read the bucket.
-func (p *preview) lowByAge(part *state.Partition, limit time.Duration, untilMs int64) topic.Offset {
+func (p *preview) lowByAge(part *topicstate.Partition, limit time.Duration, untilMs int64) topic.Offset {
 	if limit == 0 {
 		return 0
 	}
@@ -163,7 +163,7 @@ func (p *preview) lowByAge(part *state.Partition, limit time.Duration, untilMs i
 }
 
 // lowBySize is lowByAge for a limit on the bytes.
-func (p *preview) lowBySize(part *state.Partition, limit uint64) topic.Offset {
+func (p *preview) lowBySize(part *topicstate.Partition, limit uint64) topic.Offset {
 	store := p.caller.Node.Store
 	local, tiered := store.PartitionBytes(part.ID)
 	if limit == 0 || local+tiered <= limit {

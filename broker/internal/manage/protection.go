@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -27,7 +28,7 @@ func UnprotectTopic(c *session.Caller, auth cluster.AuthVersion,
 }
 
 // checkRetention has the checks of a shorter retention that the state machine does not make.
-func checkRetention(c *session.Caller, t *state.Topic, next *state.Spec) *apierror.Error {
+func checkRetention(c *session.Caller, t *topicstate.Topic, next *protocol.TopicSpec) *apierror.Error {
 	action := setting.AnyShortening(&t.Spec, next)
 	if action == "" {
 		return nil

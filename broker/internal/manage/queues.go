@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -30,7 +31,7 @@ func DetachGroup(c *session.Caller, auth cluster.AuthVersion,
 		return nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
 
-	cmd := &state.DetachGroup{Queue: topic.Name(m.Name), Group: topic.Name(m.Group), By: string(c.Peer.Principal)}
+	cmd := &groupstate.DetachGroup{Queue: topic.Name(m.Name), Group: topic.Name(m.Group), By: string(c.Peer.Principal)}
 	if m.Confirm != "" {
 		loss, fail := detachLoss(c, c.Node.Replica.View(), cmd.Queue, cmd.Group)
 		if fail != nil {
@@ -57,15 +58,15 @@ func reviewNow(c *session.Caller, name topic.Name) {
 
 // createCommand encodes the creation of a group with the caller's rights on its queues. spec has the defaults filled
 // in.
-func createCommand(c *session.Caller, cmd *state.CreateGroup, spec *state.GroupSpec) []byte {
+func createCommand(c *session.Caller, cmd *groupstate.CreateGroup, spec *protocol.GroupSpec) []byte {
 	rights := c.QueueRights(c.Node.Replica.View(), cmd.Name, spec, spec)
-	return state.Encode(&state.CreateAttachedGroup{CreateGroup: *cmd, Rights: rights})
+	return state.Encode(&groupstate.CreateAttachedGroup{CreateGroup: *cmd, Rights: rights})
 }
 
 // alterCommand is createCommand for a change of settings.
-func alterCommand(c *session.Caller, cmd *state.AlterGroup, next *state.GroupSpec) []byte {
+func alterCommand(c *session.Caller, cmd *groupstate.AlterGroup, next *protocol.GroupSpec) []byte {
 	rights := c.QueueRights(c.Node.Replica.View(), cmd.Name, next, &cmd.Spec)
-	return state.Encode(&state.AlterAttachedGroup{AlterGroup: *cmd, Rights: rights})
+	return state.Encode(&groupstate.AlterAttachedGroup{AlterGroup: *cmd, Rights: rights})
 }
 
 // hideDeadLetterTopics replaces the state machine's refusal to make a topic a queue, if that could name a dead-letter
@@ -125,7 +126,7 @@ func mayRemoveGroup(c *session.Caller, name topic.Name) *apierror.Error {
 
 // mayAlterGroup checks the caller's rights on the queues that could delete records because of a change. The dead-letter
 // topic decides how long the originals of dead letters are kept. Filters need no check, because they never change.
-func mayAlterGroup(c *session.Caller, g *state.Group, next *state.GroupSpec) *apierror.Error {
+func mayAlterGroup(c *session.Caller, g *groupstate.Group, next *protocol.GroupSpec) *apierror.Error {
 	movesDeadLetters := g.Spec.DeadLetter != next.DeadLetter
 
 	return requireOnQueues(c, g.Name, func(queue topic.Name) bool {
@@ -140,10 +141,10 @@ func mayDeleteDeadLetters(c *session.Caller, name topic.Name) *apierror.Error {
 	return mayDeleteSomeDeadLetters(c, name, everyPosition)
 }
 
-func everyPosition(state.Position) bool { return true }
+func everyPosition(topic.Position) bool { return true }
 
 // mayDeleteSomeDeadLetters is mayDeleteDeadLetters for the records that selects names.
-func mayDeleteSomeDeadLetters(c *session.Caller, name topic.Name, selects func(state.Position) bool) *apierror.Error {
+func mayDeleteSomeDeadLetters(c *session.Caller, name topic.Name, selects func(topic.Position) bool) *apierror.Error {
 	view := c.Node.Replica.View()
 	subject := c.Subject()
 
@@ -171,7 +172,7 @@ func mayDeleteSomeDeadLetters(c *session.Caller, name topic.Name, selects func(s
 
 // maySettleDead checks the rights on the queues that keep the dead records of a request. A dead letter may stand for a
 // record in any queue of the group, whatever the request claims, and a replay settles it just as a purge does.
-func maySettleDead(c *session.Caller, g *state.Group, m *protocol.DeadSettle) *apierror.Error {
+func maySettleDead(c *session.Caller, g *groupstate.Group, m *protocol.DeadSettle) *apierror.Error {
 	view := c.Node.Replica.View()
 	purged := map[topic.Name]bool{}
 	settlesDeadLetters := false
@@ -239,7 +240,7 @@ func describeQueue(c *session.Caller, info *protocol.TopicInfo) {
 
 // whyKept explains why a queue keeps records. Each reason begins with how many records it applies to. Only the group
 // with the most is named, and only if mayKnow allows it.
-func whyKept(subject *policy.Subject, view *state.View, queue *state.Queue, groups []protocol.AttachedGroup,
+func whyKept(subject *policy.Subject, view *state.View, queue *groupstate.Queue, groups []protocol.AttachedGroup,
 	mayKnow func(group string) bool) (reasons []string) {
 	switch {
 	case view.AwaitsReview(queue.Name):

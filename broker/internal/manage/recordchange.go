@@ -8,6 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -66,7 +68,7 @@ func ChangeRecords(c *session.Caller, m *protocol.RecordChange) (protocol.Messag
 }
 
 // recordsToChange returns the records that a request names.
-func recordsToChange(c *session.Caller, view *state.View, g *state.Group,
+func recordsToChange(c *session.Caller, view *state.View, g *groupstate.Group,
 	m *protocol.RecordChange) (records []protocol.HeldRecord, _ *apierror.Error) {
 	if !m.All {
 		name := topic.Name(m.Topic)
@@ -103,8 +105,8 @@ func recordsToChange(c *session.Caller, view *state.View, g *state.Group,
 
 // appendRetries appends the records of a topic that have failed. One that was only postponed is no retry: its worker
 // has chosen when it should run, as for a task with a countdown.
-func appendRetries(records []protocol.HeldRecord, view *state.View, g *state.Group,
-	t *state.Topic) []protocol.HeldRecord {
+func appendRetries(records []protocol.HeldRecord, view *state.View, g *groupstate.Group,
+	t *topicstate.Topic) []protocol.HeldRecord {
 	for _, id := range t.Partitions {
 		cursor, _ := view.Cursor(g.ID, id)
 		for at, a := range cursor.Attempts() {
@@ -117,7 +119,7 @@ func appendRetries(records []protocol.HeldRecord, view *state.View, g *state.Gro
 }
 
 // mayChangeRecords checks the permissions on a topic, beside manage on the group.
-func mayChangeRecords(c *session.Caller, g *state.Group, name topic.Name) *apierror.Error {
+func mayChangeRecords(c *session.Caller, g *groupstate.Group, name topic.Name) *apierror.Error {
 	if fail := c.Require(session.Describing, name); fail != nil {
 		return fail
 	}
@@ -130,7 +132,8 @@ func mayChangeRecords(c *session.Caller, g *state.Group, name topic.Name) *apier
 }
 
 // errUnchanged says why the leader has left a record alone.
-func errUnchanged(view *state.View, g *state.Group, m *protocol.RecordChange, r protocol.HeldRecord) *apierror.Error {
+func errUnchanged(view *state.View, g *groupstate.Group, m *protocol.RecordChange,
+	r protocol.HeldRecord) *apierror.Error {
 	at := topic.Offset(r.Offset)
 	cursor, exists := view.Cursor(g.ID, topic.PartitionID(r.ID))
 	why := "a worker is running it, or has just settled it"

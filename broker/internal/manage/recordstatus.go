@@ -11,6 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -25,7 +27,7 @@ const deadPagesMax = 64
 type recordInquiry struct {
 	caller *session.Caller
 	view   *state.View
-	part   state.Partition
+	part   topicstate.Partition
 	offset topic.Offset
 
 	// What reading the record has shown.
@@ -35,7 +37,7 @@ type recordInquiry struct {
 	headers    batch.Headers
 	expiresMs  int64 // 0 if it has no time to live
 
-	leases    map[state.GroupID]protocol.FoundLease
+	leases    map[topic.GroupID]protocol.FoundLease
 	deadPages int
 }
 
@@ -81,10 +83,10 @@ func GetRecordStatus(c *session.Caller, m *protocol.RecordGet) (protocol.Message
 }
 
 // partitionOfRecord returns the partition of an offset that exists or has existed.
-func partitionOfRecord(view *state.View, name topic.Name, index uint32, offset int64) (state.Partition,
+func partitionOfRecord(view *state.View, name topic.Name, index uint32, offset int64) (topicstate.Partition,
 	*apierror.Error) {
-	notFound := func(format string, args ...any) (state.Partition, *apierror.Error) {
-		return state.Partition{}, apierror.Rejected(protocol.CodeNotFound, fmt.Sprintf(format, args...))
+	notFound := func(format string, args ...any) (topicstate.Partition, *apierror.Error) {
+		return topicstate.Partition{}, apierror.Rejected(protocol.CodeNotFound, fmt.Sprintf(format, args...))
 	}
 
 	t, ok := view.Topic(name)
@@ -173,7 +175,7 @@ func (q *recordInquiry) groups() (groups []anyGroup, more bool) {
 	return groups, false
 }
 
-func (q *recordInquiry) cursor(g *state.Group) *state.Cursor {
+func (q *recordInquiry) cursor(g *groupstate.Group) *groupstate.Cursor {
 	cursor, _ := q.view.Cursor(g.ID, q.part.ID)
 	return cursor
 }
@@ -182,7 +184,7 @@ func (q *recordInquiry) isExpired() bool {
 	return q.expiresMs != 0 && q.expiresMs <= q.caller.Node.Replica.LogTimeMs()
 }
 
-func (q *recordInquiry) inKafkaGroup(g *state.KafkaGroup) protocol.RecordInGroup {
+func (q *recordInquiry) inKafkaGroup(g *groupstate.KafkaGroup) protocol.RecordInGroup {
 	committed, _ := g.Offset(q.part.ID)
 	r := protocol.RecordInGroup{Group: string(g.Name), Kafka: true,
 		Detail: fmt.Sprintf("The committed offset is %d.", committed.Offset)}
@@ -199,7 +201,7 @@ func (q *recordInquiry) inKafkaGroup(g *state.KafkaGroup) protocol.RecordInGroup
 	return r
 }
 
-func (q *recordInquiry) inNativeGroup(g *state.Group) protocol.RecordInGroup {
+func (q *recordInquiry) inNativeGroup(g *groupstate.Group) protocol.RecordInGroup {
 	cursor := q.cursor(g)
 	r := protocol.RecordInGroup{Group: string(g.Name)}
 	switch {
@@ -220,7 +222,7 @@ func (q *recordInquiry) inNativeGroup(g *state.Group) protocol.RecordInGroup {
 	return r
 }
 
-func (q *recordInquiry) describeUnsettled(r *protocol.RecordInGroup, g *state.Group, cursor *state.Cursor) {
+func (q *recordInquiry) describeUnsettled(r *protocol.RecordInGroup, g *groupstate.Group, cursor *groupstate.Cursor) {
 	past := cursor.Attempt(q.offset)
 	r.Attempts = past.Counted(past.Count)
 	r.Error = past.Reason
@@ -252,7 +254,7 @@ func (q *recordInquiry) describeUnsettled(r *protocol.RecordInGroup, g *state.Gr
 	}
 }
 
-func (q *recordInquiry) describeSettled(r *protocol.RecordInGroup, g *state.Group, cursor *state.Cursor) {
+func (q *recordInquiry) describeSettled(r *protocol.RecordInGroup, g *groupstate.Group, cursor *groupstate.Cursor) {
 	dead, listed := q.findDead(g, cursor)
 	switch {
 	case dead != nil:
@@ -287,7 +289,8 @@ type outcome struct {
 
 // possibleOutcomes rules out what the record and the partition's counters can. A cursor has one bit for each settled
 // record, so nothing else says how it was settled. listed is the number of dead records that are known to be others.
-func (q *recordInquiry) possibleOutcomes(g *state.Group, cursor *state.Cursor, listed uint64) (outcomes []outcome) {
+func (q *recordInquiry) possibleOutcomes(g *groupstate.Group, cursor *groupstate.Cursor,
+	listed uint64) (outcomes []outcome) {
 	add := func(isPossible bool, state protocol.RecordState, text string) {
 		if isPossible {
 			outcomes = append(outcomes, outcome{state, text})
@@ -313,7 +316,8 @@ func (q *recordInquiry) possibleOutcomes(g *state.Group, cursor *state.Cursor, l
 
 // findDead looks for the record among the group's dead records. If it is not there, listed is how many others of its
 // partition were seen.
-func (q *recordInquiry) findDead(g *state.Group, cursor *state.Cursor) (_ *protocol.DeadRecord, listed uint64) {
+func (q *recordInquiry) findDead(g *groupstate.Group, cursor *groupstate.Cursor) (_ *protocol.DeadRecord,
+	listed uint64) {
 	for at, parked := range cursor.ParkedFrom(q.offset) {
 		if at == q.offset {
 			return &protocol.DeadRecord{Attempts: parked.Count, Died: codec.TimeOf(parked.AtMs), Reason: parked.Reason}, 0

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // revokedIssuers says for the names of CAs whether their keys are revoked. The log knows only the name of a
@@ -16,7 +17,7 @@ func revokedIssuers(n *session.Node, view *state.View) map[string]bool {
 	revoked := map[string]bool{}
 	for _, r := range view.Revocations() {
 		name, retired := strings.CutPrefix(r.Reason, ca.RetiredPrefix)
-		if retired && r.Kind == state.RevokeSPKI {
+		if retired && r.Kind == protocol.RevokeSPKI {
 			revoked[name] = true
 		}
 	}

@@ -11,6 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/dname"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -20,7 +22,7 @@ import (
 // it is forced, it refuses an entry that would lock out the caller or leave the cluster without a majority. A dry run
 // only reports the effect.
 func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (protocol.Message, *apierror.Error) {
-	entry, err := state.RevocationOf(&m.Entry)
+	entry, err := certstate.RevocationOf(&m.Entry)
 	sinceMs := max(m.Since.UnixMilli(), 0)
 	switch {
 	case err != nil:
@@ -82,7 +84,7 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 		return nil, fail
 	}
 
-	answer.Named = entry.Kind == state.RevokeIdentity && isNamed(c.Node, before, entry.Value)
+	answer.Named = entry.Kind == protocol.RevokeIdentity && isNamed(c.Node, before, entry.Value)
 	if chains := before.ChainsNamed(&entry); len(chains) > 0 {
 		answer.Issued = uint32(len(chains))
 		answer.Identity = chains[0][0].Principal
@@ -93,7 +95,7 @@ func Revoke(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke) (pr
 // isNamed reports whether the policy or the state has exactly this identity, which is then not misspelled. A binding
 // with wildcards proves nothing, because it matches misspelled names too.
 func isNamed(n *session.Node, view *state.View, who string) bool {
-	isMember := func(m state.Member) bool { return identity.BrokerID(n.Identity.TrustDomain(), m.Node) == who }
+	isMember := func(m memberstate.Member) bool { return identity.BrokerID(n.Identity.TrustDomain(), m.Node) == who }
 	if n.Authority.Policy().Binds(who) || slices.ContainsFunc(view.Members(), isMember) {
 		return true
 	}
@@ -108,7 +110,7 @@ func isNamed(n *session.Node, view *state.View, who string) bool {
 
 // resolveTarget refuses an entry that would revoke nobody, and writes its issuer as certificates do. With force, it
 // only needs to be well-formed, because the settings of the nodes may change.
-func resolveTarget(c *session.Caller, entry *state.Revocation, force bool) *apierror.Error {
+func resolveTarget(c *session.Caller, entry *certstate.Revocation, force bool) *apierror.Error {
 	target := entry.Entry()
 	if err := identity.CheckRevocable(target.Identity, target.Issuer); err != nil {
 		return apierror.Invalid("%v", err)
@@ -139,7 +141,7 @@ func resolveTarget(c *session.Caller, entry *state.Revocation, force bool) *apie
 }
 
 // asListed returns an entry with its issuer in the notation that the list has.
-func asListed(view *state.View, entry state.Revocation) state.Revocation {
+func asListed(view *state.View, entry certstate.Revocation) certstate.Revocation {
 	given := entry.Issuer
 	if given == "" {
 		return entry
@@ -157,13 +159,13 @@ func asListed(view *state.View, entry state.Revocation) state.Revocation {
 }
 
 // changeRevocations commits the change that m asks for, and puts the new list in force on this node.
-func changeRevocations(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke, entry state.Revocation,
+func changeRevocations(c *session.Caller, auth cluster.AuthVersion, m *protocol.Revoke, entry certstate.Revocation,
 	sinceMs int64) (index uint64, fail *apierror.Error) {
 	entry.AtMs = time.Now().UnixMilli()
-	revoke := state.Revoke{Remove: m.Remove, By: string(c.Peer.Principal), Entry: entry}
+	revoke := certstate.Revoke{Remove: m.Remove, By: string(c.Peer.Principal), Entry: entry}
 	cmd := state.Encode(&revoke)
 	if m.Descendants {
-		cmd = state.Encode(&state.RevokeSince{Revoke: revoke, SinceMs: sinceMs})
+		cmd = state.Encode(&certstate.RevokeSince{Revoke: revoke, SinceMs: sinceMs})
 	}
 
 	before := c.Node.Replica.View().RevocationVersion()
@@ -220,10 +222,10 @@ func checkLockout(c *session.Caller, voters []string, effect *protocol.Revoked) 
 
 // withDescendants adds the certificates and tokens that descend from an entry to the answer, as far as they fit. It
 // takes the tokens from the view before the revocation, because the revocation may have ended them.
-func withDescendants(a *protocol.Revoked, before, after *state.View, r *state.Revocation,
+func withDescendants(a *protocol.Revoked, before, after *state.View, r *certstate.Revocation,
 	sinceMs int64) *protocol.Revoked {
-	chains, _ := after.Descendants(r, sinceMs)
-	_, tokens := before.Descendants(r, sinceMs)
+	chains, _ := after.Descendants(r, sinceMs, after.TimeMs())
+	_, tokens := before.Descendants(r, sinceMs, before.TimeMs())
 	var page pageSize
 	for _, l := range chains {
 		if info := certInfo(after, l, len(l)-1); page.add(info.Identity, info.Issuer, info.By) {

@@ -5,6 +5,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -46,7 +47,7 @@ func ListScheduled(c *session.Caller, m *protocol.ScheduleList) (protocol.Messag
 // CancelScheduled cancels a scheduled record.
 func CancelScheduled(c *session.Caller, auth cluster.AuthVersion, m *protocol.ScheduleCancel) (protocol.Message,
 	*apierror.Error) {
-	cmd := state.CancelScheduled{ID: topic.Offset(min(m.ID, 1<<62)), By: string(c.Peer.Principal)}
+	cmd := schedulestate.CancelScheduled{ID: topic.Offset(min(m.ID, 1<<62)), By: string(c.Peer.Principal)}
 	if c.Subject().Has(policy.Admin).Allow {
 		cmd.By, cmd.Admin = "", cmd.By // Without By, the command cancels a record of any publisher.
 	}

@@ -8,6 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -24,7 +25,7 @@ func GiveUpRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.Tier
 		return nil, fail
 	}
 
-	lost := state.OffsetRange{From: topic.Offset(m.First), End: topic.Offset(m.Last) + 1}
+	lost := topic.OffsetRange{From: topic.Offset(m.First), End: topic.Offset(m.Last) + 1}
 	if err := c.Node.Replica.ConfirmLoss(c.Context(), &p, lost); err != nil {
 		return nil, bucketRefusal("nothing is given up", err)
 	}
@@ -35,7 +36,7 @@ func GiveUpRecords(c *session.Caller, auth cluster.AuthVersion, m *protocol.Tier
 
 // tieredPartition returns the partition of a request, if the requested offsets are in the bucket. The range may begin
 // below the partition's first offset, because retention may have deleted records since the administrator has looked.
-func tieredPartition(c *session.Caller, m *protocol.TierGiveUp) (p state.Partition, _ *apierror.Error) {
+func tieredPartition(c *session.Caller, m *protocol.TierGiveUp) (p topicstate.Partition, _ *apierror.Error) {
 	name, err := topic.ParseName(m.Topic)
 	if err != nil {
 		return p, apierror.From(c.Node.Logger, err)

@@ -5,6 +5,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -34,7 +35,7 @@ func ListTokens(c *session.Caller, m *protocol.TokenList) (protocol.Message, *ap
 	return answer, nil
 }
 
-func pendingToken(t *state.Token) protocol.PendingToken {
+func pendingToken(t *certstate.Token) protocol.PendingToken {
 	return protocol.PendingToken{ID: t.ID(), Identity: t.Principal, Expires: codec.TimeOf(t.ExpiresMs),
 		By: t.Creator.Principal, BySerial: t.Creator.Serial, At: codec.TimeOf(t.CreatedMs)}
 }
@@ -51,12 +52,12 @@ func RemoveToken(c *session.Caller, auth cluster.AuthVersion,
 	case t == nil || !oversees(c.Subject(), t.Principal):
 		return nil, apierror.Rejected(protocol.CodeNotFound, "you can see no token with this ID; see: waxwing token ls")
 	case t.Used:
-		return nil, apierror.Rejected(protocol.CodeConflict, state.UsedToken)
+		return nil, apierror.Rejected(protocol.CodeConflict, certstate.UsedToken)
 	case t.Removed:
 		return &protocol.OK{Applied: c.Node.Replica.View().Applied()}, nil
 	}
 
-	_, index, fail := c.Do(auth, state.Encode(&state.RemoveToken{Hash: t.Hash, By: string(c.Peer.Principal)}))
+	_, index, fail := c.Do(auth, state.Encode(&certstate.RemoveToken{Hash: t.Hash, By: string(c.Peer.Principal)}))
 	if fail != nil {
 		return nil, fail
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -77,7 +78,7 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *ap
 	answer := &protocol.Topics{}
 	bytes := 0
 	subject := c.Subject()
-	c.Node.Replica.View().Topics(m.From, func(t *state.Topic) bool {
+	c.Node.Replica.View().Topics(m.From, func(t *topicstate.Topic) bool {
 		if !pattern.Match(t.Name) || !session.MayUse(subject, t.Name) {
 			return true
 		}
@@ -207,7 +208,7 @@ func PurgeTopic(c *session.Caller, auth cluster.AuthVersion,
 
 // latestTopic returns a topic with every acknowledged record. Unless incarnation is 0, the topic must have it.
 func latestTopic(c *session.Caller, name topic.Name,
-	incarnation topic.Incarnation) (*state.View, *state.Topic, *apierror.Error) {
+	incarnation topic.Incarnation) (*state.View, *topicstate.Topic, *apierror.Error) {
 	if fail := c.After(protocol.AfterLinearizable); fail != nil {
 		return nil, nil, fail.WithOutcome(protocol.OutcomeRejected)
 	}
@@ -224,7 +225,7 @@ func latestTopic(c *session.Caller, name topic.Name,
 }
 
 // limitTrim makes a purge stop at the ends of its preview. Partitions that are newer than the preview lose nothing.
-func limitTrim(trim *state.Trim, t *state.Topic, token string) *apierror.Error {
+func limitTrim(trim *state.Trim, t *topicstate.Topic, token string) *apierror.Error {
 	purge := &extent{action: purgeAction, subject: uint64(t.Incarnation)}
 	confirmed, fail := parseExtent(token, purge.action, 0)
 	if fail != nil {
@@ -239,11 +240,11 @@ func limitTrim(trim *state.Trim, t *state.Topic, token string) *apierror.Error {
 }
 
 // trimOf returns the new first offsets for a purge. An empty list purges all records of all partitions.
-func trimOf(view *state.View, t *state.Topic, list []protocol.PurgeBelow) (trim state.Trim, _ *apierror.Error) {
+func trimOf(view *state.View, t *topicstate.Topic, list []protocol.PurgeBelow) (trim state.Trim, _ *apierror.Error) {
 	if len(list) == 0 {
 		for _, id := range t.Partitions {
 			p, _ := view.Partition(id)
-			trim.Offsets = append(trim.Offsets, state.LowOffset{Partition: id, Low: p.Next})
+			trim.Offsets = append(trim.Offsets, topicstate.LowOffset{Partition: id, Low: p.Next})
 		}
 	}
 
@@ -257,20 +258,20 @@ func trimOf(view *state.View, t *state.Topic, list []protocol.PurgeBelow) (trim 
 			return trim, apierror.New(protocol.CodeOutOfRange, fmt.Sprintf("partition %d of topic %s ends at offset %d; "+
 				"give an offset from 0 to that", p.Index, t.Name, p.Next))
 		}
-		trim.Offsets = append(trim.Offsets, state.LowOffset{Partition: p.ID, Low: topic.Offset(below.Offset)})
+		trim.Offsets = append(trim.Offsets, topicstate.LowOffset{Partition: p.ID, Low: topic.Offset(below.Offset)})
 	}
 
 	return trim, nil
 }
 
-func topicAnswer(c *session.Caller, index uint64, created bool, t *state.Topic) *protocol.Topic {
+func topicAnswer(c *session.Caller, index uint64, created bool, t *topicstate.Topic) *protocol.Topic {
 	answer := &protocol.Topic{Applied: index, Created: created, Info: topicInfo(c, t)}
 	describeQueue(c, &answer.Info)
 
 	return answer
 }
 
-func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
+func topicInfo(c *session.Caller, t *topicstate.Topic) protocol.TopicInfo {
 	info := protocol.TopicInfo{Name: string(t.Name), Incarnation: uint64(t.Incarnation),
 		Created: codec.TimeOf(t.CreatedMs), CreatedBy: t.CreatedBy, TopicSpec: t.Spec,
 		MaxBytesTotal: total(t.Spec.MaxBytes, t), MaxRecordsTotal: total(t.Spec.MaxRecords, t)}
@@ -292,7 +293,7 @@ func topicInfo(c *session.Caller, t *state.Topic) protocol.TopicInfo {
 }
 
 // total returns what a limit per partition allows in the whole topic.
-func total(limit uint64, t *state.Topic) uint64 {
+func total(limit uint64, t *topicstate.Topic) uint64 {
 	if n := uint64(len(t.Partitions)); limit <= math.MaxInt64/n {
 		return limit * n
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -32,7 +32,7 @@ func ListTransactions(c *session.Caller, m *protocol.TransactionList) (protocol.
 		wanted := m.Topic == ""
 		for at := range t.Partitions() {
 			p, ok := view.Partition(at.Partition)
-			if !ok || at.Offset == state.NoRecords { // The partition was deleted, or was added without being written.
+			if !ok || at.Offset == txnstate.NoRecords { // The partition was deleted, or was added without being written.
 				continue
 			}
 
@@ -67,8 +67,8 @@ func AbortTransaction(c *session.Caller, auth cluster.AuthVersion, m *protocol.T
 
 	// Several identities can use the same transactional id.
 	open := slices.DeleteFunc(slices.Collect(c.Node.Replica.View().TransactionsNamed(topic.Name(m.ID))),
-		func(t *state.Transaction) bool {
-			return t.Phase != state.TransactionOpen || m.Identity != "" && m.Identity != t.Owner.Principal
+		func(t *txnstate.Transaction) bool {
+			return t.Phase != txnstate.TransactionOpen || m.Identity != "" && m.Identity != t.Owner.Principal
 		})
 
 	switch {

@@ -6,6 +6,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -26,7 +28,7 @@ func coversPatterns(subject *policy.Subject, patterns []string, verbs ...policy.
 }
 
 // describesPatterns is coversPatterns for the topics of a group, with any right that lets the subject see a topic.
-func describesPatterns(subject *policy.Subject, g *state.Group) bool {
+func describesPatterns(subject *policy.Subject, g *groupstate.Group) bool {
 	verbs := append([]policy.Verb{session.Describing.Verb}, session.Describing.Or...)
 	return coversPatterns(subject, g.Spec.Topics, verbs...)
 }
@@ -40,30 +42,30 @@ func mayTestHeaders(subject *policy.Subject, name topic.Name) bool {
 
 // seesWork reports whether a subject may learn what a group has done with single records of a topic. A group with
 // filters works only on the records that they match.
-func seesWork(subject *policy.Subject, g *state.Group, name topic.Name) bool {
+func seesWork(subject *policy.Subject, g *groupstate.Group, name topic.Name) bool {
 	return session.MayUse(subject, name) && (len(g.Spec.Filters) == 0 || mayTestHeaders(subject, name))
 }
 
 // seesAllWork is seesWork for all topics that the group can have. It does not look at which of them exist.
-func seesAllWork(subject *policy.Subject, g *state.Group) bool {
+func seesAllWork(subject *policy.Subject, g *groupstate.Group) bool {
 	mayTest := len(g.Spec.Filters) == 0 || subject.Has(policy.Observe).Allow ||
 		coversPatterns(subject, g.Spec.Topics, policy.Subscribe, policy.Consume)
 	return mayTest && describesPatterns(subject, g)
 }
 
 // seesDeadLetters is false if a group has a dead-letter topic that the subject may not use.
-func seesDeadLetters(subject *policy.Subject, g *state.Group) bool {
+func seesDeadLetters(subject *policy.Subject, g *groupstate.Group) bool {
 	name := g.Spec.DeadLetterTopic()
 	return name == "" || session.MayUse(subject, name)
 }
 
 // aboveFloor stands in for the pending records of a cursor if a subject may not see the group's work.
-func aboveFloor(cursor *state.Cursor, end topic.Offset) uint64 {
+func aboveFloor(cursor *groupstate.Cursor, end topic.Offset) uint64 {
 	return uint64(max(end-cursor.AckFloor, 0))
 }
 
 // hideWork replaces those figures of a queue's group that depend on its filters.
-func hideWork(view *state.View, g *state.Group, queue *state.Topic, attached *protocol.AttachedGroup) {
+func hideWork(view *state.View, g *groupstate.Group, queue *topicstate.Topic, attached *protocol.AttachedGroup) {
 	attached.Dead = 0
 	attached.Pending = 0
 
@@ -75,7 +77,7 @@ func hideWork(view *state.View, g *state.Group, queue *state.Topic, attached *pr
 
 // hideLeases removes the leases that a subject may not see. The leader's counts include them, so they are replaced by
 // counts of the listed leases.
-func hideLeases(subject *policy.Subject, g *state.Group, members *protocol.GroupMembers) {
+func hideLeases(subject *policy.Subject, g *groupstate.Group, members *protocol.GroupMembers) {
 	members.Work = slices.DeleteFunc(members.Work, func(w protocol.GroupWork) bool {
 		return !seesWork(subject, g, topic.Name(w.Topic))
 	})
@@ -129,7 +131,8 @@ func (g anyGroup) isVisible(subject *policy.Subject, view *state.View) bool {
 
 // isBlocked reports whether a dead letter from the topic origin waits in the topic t, because the members of a group
 // may not read it. A group without members is judged by its past users.
-func isBlocked(p *policy.Policy, view *state.View, info *protocol.GroupInfo, t *state.Topic, origin topic.Name) bool {
+func isBlocked(p *policy.Policy, view *state.View, info *protocol.GroupInfo, t *topicstate.Topic,
+	origin topic.Name) bool {
 	if origin == "" || origin == t.Name {
 		return false
 	}

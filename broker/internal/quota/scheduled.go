@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -41,7 +41,7 @@ func (r *recentlyScheduled) add(at topic.Offset, bytes int) *scheduledSpan {
 }
 
 // stored returns the recent bytes that the schedule still has, and forgets the others.
-func (r *recentlyScheduled) stored(schedule *state.Partition) (bytes uint64) {
+func (r *recentlyScheduled) stored(schedule *topicstate.Partition) (bytes uint64) {
 	r.spans = slices.DeleteFunc(r.spans, func(span *scheduledSpan) bool {
 		isTrimmed := span.last < schedule.Low || schedule.Low == schedule.Next
 		return isTrimmed || time.Since(span.began) >= recentFor

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -110,7 +111,7 @@ func (s *Storage) measure(q *policy.StorageQuota, recent *recentlyScheduled) (by
 	before := q.Prefix[:max(len(q.Prefix)-1, 0)] // Topics begins after this name
 	view := s.View()
 	var waiting uint64
-	view.Topics(before, func(t *state.Topic) bool {
+	view.Topics(before, func(t *topicstate.Topic) bool {
 		if q.Covers(t.Name) {
 			local, tiered := s.TopicBytes(t)
 			bytes += local + tiered
@@ -135,7 +136,7 @@ func (s *Storage) measure(q *policy.StorageQuota, recent *recentlyScheduled) (by
 }
 
 // TopicBytes returns the stored bytes of a topic: on this node's disk, and in the bucket.
-func (s *Storage) TopicBytes(t *state.Topic) (local, tiered uint64) {
+func (s *Storage) TopicBytes(t *topicstate.Topic) (local, tiered uint64) {
 	for _, id := range t.Partitions {
 		here, there := s.Log.PartitionBytes(id)
 		local += here

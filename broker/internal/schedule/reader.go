@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -22,7 +23,7 @@ type reader struct {
 	ahead     map[topic.Offset][]byte // the batches that were read with an earlier one
 }
 
-func newReader(log *tier.Log, view *state.View, round []*state.Scheduled) *reader {
+func newReader(log *tier.Log, view *state.View, round []*schedulestate.Scheduled) *reader {
 	r := &reader{log: log, partition: view.SchedulePartition(), unread: map[topic.Offset]int{},
 		ahead: map[topic.Offset][]byte{}}
 	for _, s := range round {

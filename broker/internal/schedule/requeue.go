@@ -6,6 +6,8 @@ import (
 	"sync/atomic"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -60,7 +62,7 @@ func (q *requeuer) requeue(ctx context.Context) (more bool) {
 		cmd := state.RequeueScheduled{ID: r.ID, PolicyVersion: b.PolicyVersion, SPKI: b.SPKI, Records: b.Records}
 		cmd.Info.Flags = b.Flags
 		moving.Add(1)
-		node.Replica.Submit(node.Authority.Version(), state.Encode(&cmd), func(_ state.Result, _ uint64, err error) {
+		node.Replica.Submit(node.Authority.Version(), state.Encode(&cmd), func(_ apply.Result, _ uint64, err error) {
 			if err != nil {
 				failed.Store(true)
 			}
@@ -74,7 +76,7 @@ func (q *requeuer) requeue(ctx context.Context) (more bool) {
 }
 
 // stale returns the stale records for one round, the oldest first.
-func (q *requeuer) stale(view *state.View) []*state.Scheduled {
+func (q *requeuer) stale(view *state.View) []*schedulestate.Scheduled {
 	partition, _ := view.Partition(view.SchedulePartition())
 	shape := scheduleShape{partition.Next, view.ScheduledBytes()}
 	hasFinished := int(partition.Next-partition.Low) > view.ScheduleCount()

@@ -9,6 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/readbudget"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -67,7 +69,7 @@ func (d *Deliverer) deliverDue(ctx context.Context, nowMs int64) (more bool) {
 
 		authVersion := d.node.Authority.Version()
 		cmd := d.dueCommand(view, records, r, nowMs)
-		d.node.Replica.Submit(authVersion, cmd, func(r state.Result, _ uint64, err error) {
+		d.node.Replica.Submit(authVersion, cmd, func(r apply.Result, _ uint64, err error) {
 			memory.Release()
 			answers <- err == nil
 		})
@@ -84,14 +86,14 @@ func (d *Deliverer) deliverDue(ctx context.Context, nowMs int64) (more bool) {
 
 // reservationFor returns the memory for a record and the command that carries it. It is held until the command is
 // answered. One loop serves all publishers, so it must not queue behind the other reads of any of them.
-func (d *Deliverer) reservationFor(r *state.Scheduled) *readbudget.Reservation {
+func (d *Deliverer) reservationFor(r *schedulestate.Scheduled) *readbudget.Reservation {
 	return d.node.Reads.For("schedule", readbudget.ReadBytes(0, r.Bytes))
 }
 
 // dueCommand returns the command that publishes a due record. If the record cannot be read, or its publisher has lost
 // the permission or its access, the command postpones it by postponeFor instead. The record then stays on the
 // schedule, where the publisher and admins can see it.
-func (d *Deliverer) dueCommand(view *state.View, records *reader, r *state.Scheduled, nowMs int64) []byte {
+func (d *Deliverer) dueCommand(view *state.View, records *reader, r *schedulestate.Scheduled, nowMs int64) []byte {
 	target, _ := view.Partition(r.Target) // deleting a topic takes its records off the schedule
 	postpone := func(reason string) []byte {
 		d.node.Metrics.Scheduled.WithLabelValues("held").Inc()
@@ -99,7 +101,8 @@ func (d *Deliverer) dueCommand(view *state.View, records *reader, r *state.Sched
 			d.node.Logger.Warn("a scheduled record is due, but was not published; the leader tries again later",
 				"id", r.ID, "topic", target.Topic, "publisher", r.By, "reason", reason, "suppressed", skipped)
 		}
-		return state.Encode(&state.PostponeScheduled{ID: r.ID, NextMs: nowMs + postponeFor.Milliseconds(), Reason: reason})
+		return state.Encode(&schedulestate.PostponeScheduled{ID: r.ID, NextMs: nowMs + postponeFor.Milliseconds(),
+			Reason: reason})
 	}
 
 	decision := d.node.Authority.Policy().For(r.By).Decide(policy.Publish, target.Topic)

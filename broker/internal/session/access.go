@@ -6,7 +6,9 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -87,7 +89,7 @@ func (a *Access) Expired(b *batch.Meta, r *batch.Record) bool {
 }
 
 // Topic returns a topic as this node knows it, or nil if there is none that the caller may use.
-func (a *Access) Topic(name topic.Name) *state.Topic {
+func (a *Access) Topic(name topic.Name) *topicstate.Topic {
 	if t, ok := a.caller.Node.Replica.View().Topic(name); ok && MayUse(a.Subject(), name) {
 		return t
 	}
@@ -95,16 +97,16 @@ func (a *Access) Topic(name topic.Name) *state.Topic {
 }
 
 // Topics yields the topics that the caller may use.
-func (a *Access) Topics(yield func(*state.Topic) bool) {
+func (a *Access) Topics(yield func(*topicstate.Topic) bool) {
 	subject := a.Subject()
-	a.caller.Node.Replica.View().Topics("", func(t *state.Topic) bool { return !MayUse(subject, t.Name) || yield(t) })
+	a.caller.Node.Replica.View().Topics("", func(t *topicstate.Topic) bool { return !MayUse(subject, t.Name) || yield(t) })
 }
 
 // ReadableNames returns the topics of a pattern that the caller may subscribe to, by incarnation.
 func (a *Access) ReadableNames(pattern topic.Pattern) map[uint64]topic.Name {
 	names := map[uint64]topic.Name{}
 	subject := a.Subject()
-	a.caller.Node.Replica.View().Topics("", func(t *state.Topic) bool {
+	a.caller.Node.Replica.View().Topics("", func(t *topicstate.Topic) bool {
 		if pattern.Match(t.Name) && subject.Decide(policy.Subscribe, t.Name).Allow {
 			names[uint64(t.Incarnation)] = t.Name
 		}
@@ -122,13 +124,13 @@ func (a *Access) AutoCreates(name topic.Name) bool {
 
 // PartitionBytes returns the size of a partition on this node's disk. t must come from Topic or Topics, which check the
 // caller's right.
-func (a *Access) PartitionBytes(t *state.Topic, partition int) int64 {
+func (a *Access) PartitionBytes(t *topicstate.Topic, partition int) int64 {
 	local, _ := a.caller.Node.Store.PartitionBytes(t.Partitions[partition])
 	return int64(local)
 }
 
 // PartitionRange returns the first and the next offset of a partition. t must come from Topic or Topics.
-func (a *Access) PartitionRange(t *state.Topic, partition int) (low, next int64) {
+func (a *Access) PartitionRange(t *topicstate.Topic, partition int) (low, next int64) {
 	p, _ := a.caller.Node.Replica.View().Partition(t.Partitions[partition])
 	return int64(p.Low), int64(p.Next)
 }
@@ -136,12 +138,12 @@ func (a *Access) PartitionRange(t *state.Topic, partition int) (low, next int64)
 // EndOfEpoch returns where a leader epoch ends in a partition; see state.View.EndOfEpoch. The right on the partition
 // must have been checked. A client that names no epoch means the current one. The result is never below the partition's
 // first offset, because clients might then skip to the latest offset.
-func (a *Access) EndOfEpoch(id topic.PartitionID, clientEpoch int32) (state.Epoch, topic.Offset) {
+func (a *Access) EndOfEpoch(id topic.PartitionID, clientEpoch int32) (timeline.Epoch, topic.Offset) {
 	view := a.caller.Node.Replica.View()
-	if clientEpoch < int32(state.FirstEpoch) {
+	if clientEpoch < int32(timeline.FirstEpoch) {
 		clientEpoch = int32(view.Epoch())
 	}
-	epoch, end := view.EndOfEpoch(id, state.Epoch(clientEpoch))
+	epoch, end := view.EndOfEpoch(id, timeline.Epoch(clientEpoch))
 	p, _ := view.Partition(id)
 	return epoch, max(end, p.Low)
 }
@@ -161,7 +163,7 @@ func (a *Access) DiskBytes() (total, free int64, ok bool) {
 func (a *Access) ClusterID() string { return a.caller.Node.Replica.View().ClusterID() }
 
 // Epoch returns the current epoch of the cluster.
-func (a *Access) Epoch() state.Epoch { return a.caller.Node.Replica.View().Epoch() }
+func (a *Access) Epoch() timeline.Epoch { return a.caller.Node.Replica.View().Epoch() }
 
 // Nodes names this node, and the leader if it is known.
 func (a *Access) Nodes() (self, leader string) {
@@ -193,11 +195,11 @@ func (a *Access) Applied() uint64 { return a.caller.Node.Replica.View().Applied(
 
 // KafkaBrokers yields the nodes that serve Kafka clients, by number, and whether this node has lost its link to them.
 // It leaves out standbys and revoked nodes, because clients connect to every broker that they are told of.
-func (a *Access) KafkaBrokers(yield func(b state.KafkaBroker, lost bool) bool) {
+func (a *Access) KafkaBrokers(yield func(b memberstate.KafkaBroker, lost bool) bool) {
 	a.caller.Node.kafkaBrokers(yield)
 }
 
-func (n *Node) kafkaBrokers(yield func(b state.KafkaBroker, lost bool) bool) {
+func (n *Node) kafkaBrokers(yield func(b memberstate.KafkaBroker, lost bool) bool) {
 	view := n.Replica.View()
 
 	for _, b := range view.KafkaBrokers() {

@@ -44,7 +44,7 @@ type Account struct {
 	publishes      Budget // unanswered publishes
 	commands       Budget // other commands that are being tried or applied; see Caller.Admit
 	creations      Budget // topics that auto_create rules are creating; it counts topics, not bytes
-	NewWindows     Budget // what unanswered Kafka batches may add to the identity's state.KafkaShare
+	NewWindows     Budget // what unanswered Kafka batches may add to the identity's producerstate.KafkaShare
 	Unpacking      Budget // a lock: under a publish quota, one compressed Kafka batch is unpacked at a time
 	Matching       Budget // a lock: regular expressions of Kafka consumers are matched for one request or review at a time
 	Searching      Budget // a lock: see Caller.Search

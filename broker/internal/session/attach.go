@@ -7,6 +7,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -22,7 +24,7 @@ func rightOnQueue(subject *policy.Subject, queue topic.Name, isKafka bool) (atta
 
 // chosenWithRight reports whether the identities that have made a group use a queue allow attaching it. Otherwise
 // whoever may alter or join a group could borrow the rights of its other users.
-func chosenWithRight(p *policy.Policy, view *state.View, group topic.Name, queue *state.Topic) bool {
+func chosenWithRight(p *policy.Policy, view *state.View, group topic.Name, queue *topicstate.Topic) bool {
 	_, isKafka := view.KafkaGroup(group)
 	choosers, anyUser := view.Choosers(group, queue)
 
@@ -38,18 +40,19 @@ func anyMayAttach(p *policy.Policy, view *state.View, identities []string, queue
 
 // QueueRights lists the queues to which the caller may attach a native group with the settings spec. named has the
 // topics that the caller's own request names. It is nil if the caller joins the group.
-func (c *Caller) QueueRights(view *state.View, group topic.Name, spec, named *state.GroupSpec) state.QueueRights {
+func (c *Caller) QueueRights(view *state.View, group topic.Name, spec,
+	named *protocol.GroupSpec) groupstate.QueueRights {
 	p := c.Node.Authority.Policy()
 
-	var used, queues []*state.Topic
+	var used, queues []*topicstate.Topic
 	c.Search(func() { used = view.QueuesOf(spec) })
 
 	for _, queue := range used {
 		switch {
-		case named != nil && state.UsesTopic(named, queue.Name):
+		case named != nil && groupstate.UsesTopic(named, queue.Name):
 		case !chosenWithRight(p, view, group, queue):
 			continue
-		case named == nil || slices.Contains(state.PatternsOf(spec), string(queue.Name)):
+		case named == nil || slices.Contains(groupstate.PatternsOf(spec), string(queue.Name)):
 		case !anyMayAttach(p, view, view.GroupUsers(group), queue.Name, false):
 			continue // An admin who tunes a tenant's group does not lend any rights to its wildcards.
 		}
@@ -60,13 +63,13 @@ func (c *Caller) QueueRights(view *state.View, group topic.Name, spec, named *st
 }
 
 // QueueRightsAmong lists those of the queues to which the caller may attach a native group, or a Kafka group.
-func (c *Caller) QueueRightsAmong(view *state.View, queues []*state.Topic, isKafka bool) state.QueueRights {
+func (c *Caller) QueueRightsAmong(view *state.View, queues []*topicstate.Topic, isKafka bool) groupstate.QueueRights {
 	subject := c.Subject()
-	rights := state.QueueRights{Seen: view.Applied()}
+	rights := groupstate.QueueRights{Seen: view.Applied()}
 
 	for _, queue := range queues {
 		if attaches, consumes := rightOnQueue(subject, queue.Name, isKafka); attaches {
-			rights.Queues = append(rights.Queues, state.QueueRight{Queue: queue.Incarnation, Consumes: consumes})
+			rights.Queues = append(rights.Queues, groupstate.QueueRight{Queue: queue.Incarnation, Consumes: consumes})
 		}
 	}
 
@@ -105,7 +108,7 @@ func (c *Caller) RequireOnQueue(name, groupName topic.Name) *apierror.Error {
 }
 
 // admitsSubscribers reports whether identities with only the right subscribe may commit in an attached Kafka group.
-func (c *Caller) admitsSubscribers(view *state.View, attachment *state.Attachment) bool {
+func (c *Caller) admitsSubscribers(view *state.View, attachment *groupstate.Attachment) bool {
 	if !attachment.Subscribers || attachment.By != "" {
 		return attachment.Subscribers
 	}
@@ -134,9 +137,9 @@ func (c *consumer) attach(caller *Caller) *apierror.Error {
 		return nil
 	}
 
-	cmd := &state.AttachGroup{Group: g.Name, ID: g.ID, By: string(caller.Peer.Principal),
+	cmd := &groupstate.AttachGroup{Group: g.Name, ID: g.ID, By: string(caller.Peer.Principal),
 		Rights: caller.QueueRights(view, g.Name, &g.Spec, nil)}
-	if cmd.Changes(view) {
+	if cmd.Changes(&view.GroupView) {
 		_, _, fail = caller.Do(version, state.Encode(cmd))
 	}
 

@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -18,10 +19,10 @@ const StaleTries = 3
 
 // Do sends a command to the leader and waits until this node has applied it, so that the caller's next request sees the
 // change. auth is the version under which the request was authorised.
-func (c *Caller) Do(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
+func (c *Caller) Do(auth cluster.AuthVersion, cmd []byte) (apply.Result, uint64, *apierror.Error) {
 	release, fail := c.Admit(cmd)
 	if fail != nil {
-		return state.Result{}, 0, fail
+		return apply.Result{}, 0, fail
 	}
 
 	var index uint64 // A command that is certain to fail gets none, because it stays out of the log.

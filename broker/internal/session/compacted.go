@@ -3,14 +3,14 @@ package session
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/quota"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // checkCompacted refuses records that a compacted topic cannot have.
-func checkCompacted(t *state.Topic, info batch.Info) *apierror.Error {
+func checkCompacted(t *topicstate.Topic, info batch.Info) *apierror.Error {
 	switch {
 	case t.Spec.Compact && info.Keys < info.Count:
 		return apierror.Invalid("%s; %d of %d in this batch have none", needsKeyText(t), info.Count-info.Keys, info.Count)
@@ -20,11 +20,11 @@ func checkCompacted(t *state.Topic, info batch.Info) *apierror.Error {
 	return nil
 }
 
-func needsKeyText(t *state.Topic) string {
+func needsKeyText(t *topicstate.Topic) string {
 	return "topic " + string(t.Name) + " is compacted, so every record needs a key"
 }
 
-func noTTLText(t *state.Topic) string {
+func noTTLText(t *topicstate.Topic) string {
 	return "topic " + string(t.Name) + " is compacted, so its records can have no time to live; delete a key with a " +
 		"tombstone, or set the topic's max_age"
 }

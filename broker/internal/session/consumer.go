@@ -10,7 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/group"
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/offsetmap"
@@ -26,7 +27,7 @@ import (
 type consumer struct {
 	stream
 	group       topic.Name
-	groupID     state.GroupID
+	groupID     topic.GroupID
 	name        lease.Member
 	window      int // how many records the member may hold at once
 	epoch       uint64
@@ -38,11 +39,11 @@ type consumer struct {
 
 	// Owned by loop.
 	reader        Reader
-	runs          []protocol.Run   // the records that push has collected for the next frame
-	full          bool             // emit accepts no more records
-	registerAfter time.Time        // earliest time of the next registration
-	attachedUnder uint64           // the version of the policy under which attach has succeeded
-	attachedSpec  *state.GroupSpec // the settings of the group at that time
+	runs          []protocol.Run      // the records that push has collected for the next frame
+	full          bool                // emit accepts no more records
+	registerAfter time.Time           // earliest time of the next registration
+	attachedUnder uint64              // the version of the policy under which attach has succeeded
+	attachedSpec  *protocol.GroupSpec // the settings of the group at that time
 	damage        damage
 	recheck       *time.Timer // see awaitsBudget
 	oversized     int         // the size of the oldest lease's next record, if the identity had no room for it
@@ -124,7 +125,7 @@ func newConsumer(name topic.Name, window uint32) *consumer {
 }
 
 // findGroup returns a native group. It catches up with the leader before it reports the group as missing.
-func findGroup(c *Caller, name topic.Name) (*state.Group, *apierror.Error) {
+func findGroup(c *Caller, name topic.Name) (*groupstate.Group, *apierror.Error) {
 	g, ok := c.Node.Replica.View().Group(name)
 	if !ok { // The group may have been created through another node a moment ago.
 		if fail := c.After(protocol.AfterLinearizable); fail != nil {
@@ -417,7 +418,7 @@ func (c *consumer) busy() bool {
 // send sends up to count leased records of one batch and removes them from the lease. The broker itself acknowledges
 // records that have expired, that compaction has removed, or that the group's filters leave out, so that the group does
 // not wait for them. Each such record ends a run, because a run has consecutive offsets.
-func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Range, count int) error {
+func (c *consumer) send(part *topicstate.Partition, b *batch.Batch, leased *lease.Range, count int) error {
 	var skipped []protocol.Settlement
 	run := newRun(part, b)
 	run.Attempt = leased.Attempt
@@ -487,7 +488,7 @@ func (c *consumer) send(part *state.Partition, b *batch.Batch, leased *lease.Ran
 
 // filtersOf returns the filters that this node must apply to a batch. The leader has applied them already, except to
 // dead letters that no member could read at the time. skipsAll is the result of group.SkipsDeadLetter.
-func (c *consumer) filtersOf(part *state.Partition, b *batch.Batch) (_ []protocol.HeaderFilter, skipsAll bool) {
+func (c *consumer) filtersOf(part *topicstate.Partition, b *batch.Batch) (_ []protocol.HeaderFilter, skipsAll bool) {
 	if b.Origin == nil {
 		return nil, false
 	}

@@ -11,13 +11,15 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // CheckSettings refuses settings of a topic that cannot work in this cluster; see cluster.Replica.CheckSettings.
-func (c *Caller) CheckSettings(name topic.Name, spec state.Spec) *apierror.Error {
+func (c *Caller) CheckSettings(name topic.Name, spec protocol.TopicSpec) *apierror.Error {
 	err := c.Node.Replica.CheckSettings(name, &spec)
 	if err != nil && !errors.Is(err, cluster.ErrNoArchive) && c.After(protocol.AfterLinearizable) == nil {
 		err = c.Node.Replica.CheckSettings(name, &spec) // The cluster's upgrade may just have been finalized.
@@ -31,7 +33,7 @@ func (c *Caller) CheckSettings(name topic.Name, spec state.Spec) *apierror.Error
 }
 
 // CheckSettings refuses settings of a topic that cannot work in this cluster.
-func (a *Access) CheckSettings(name topic.Name, spec state.Spec) *apierror.Error {
+func (a *Access) CheckSettings(name topic.Name, spec protocol.TopicSpec) *apierror.Error {
 	return a.caller.CheckSettings(name, spec)
 }
 
@@ -48,11 +50,11 @@ func (c *Caller) CheckReserved(name topic.Name) *apierror.Error {
 func (a *Access) CheckReserved(name topic.Name) *apierror.Error { return a.caller.CheckReserved(name) }
 
 // CreateTopic creates a topic. Check the right first.
-func (c *Caller) CreateTopic(auth cluster.AuthVersion, name topic.Name, spec state.Spec,
-	ifNotExists bool) (state.Result, uint64, *apierror.Error) {
+func (c *Caller) CreateTopic(auth cluster.AuthVersion, name topic.Name, spec protocol.TopicSpec,
+	ifNotExists bool) (apply.Result, uint64, *apierror.Error) {
 	if _, exists := c.Node.Replica.View().Topic(name); !exists {
 		if fail := c.CheckSettings(name, spec); fail != nil {
-			return state.Result{}, 0, fail
+			return apply.Result{}, 0, fail
 		}
 	}
 	lim := &c.Node.Limits
@@ -62,7 +64,7 @@ func (c *Caller) CreateTopic(auth cluster.AuthVersion, name topic.Name, spec sta
 
 // AutoCreate creates a missing topic if an auto_create rule of the policy covers it. Check the right first.
 func (c *Caller) AutoCreate(auth cluster.AuthVersion,
-	name topic.Name) (t *state.Topic, created bool, _ *apierror.Error) {
+	name topic.Name) (t *topicstate.Topic, created bool, _ *apierror.Error) {
 	ts := targets{{name: name}}
 	if fail := cmp.Or(ts.createMissing(c, auth), ts.firstError()); fail != nil {
 		return nil, false, fail
@@ -77,13 +79,13 @@ const creationsMax = 4 * protocol.FramePartitionsMax
 // creation is a command that creates topics, and its answer.
 type creation struct {
 	names []topic.Name
-	specs []state.Spec
+	specs []protocol.TopicSpec
 
 	// positions has the index of each name among the targets. Pointers would keep all targets in memory until the answer
 	// arrives.
 	positions []int
 
-	result state.Result
+	result apply.Result
 	index  uint64
 	err    error
 }
@@ -168,7 +170,7 @@ func submitCreations(c *Caller, auth cluster.AuthVersion, list []*creation, done
 	for _, cr := range list {
 		cmd := state.Encode(&state.CreateTopics{Names: cr.names, Specs: cr.specs, By: string(c.Peer.Principal),
 			TopicsMax: uint64(lim.Topics), PartitionsMax: uint64(lim.Partitions)})
-		answer := func(r state.Result, index uint64, err error) {
+		answer := func(r apply.Result, index uint64, err error) {
 			cr.result = r
 			cr.index = index
 			cr.err = err
@@ -225,7 +227,7 @@ func (cr *creation) fillTargets(ts targets, view *state.View) {
 			t.fail = reserved
 		case t.created || cr.result.Status.Done():
 			t.fail = apierror.New(protocol.CodeStale, "topic "+string(t.name)+" was deleted just now; try again")
-		case cr.result.Status == state.StatusConflict: // The result is about another name, or the restore was aborted.
+		case cr.result.Status == apply.StatusConflict: // The result is about another name, or the restore was aborted.
 			t.fail = apierror.New(protocol.CodeNotFound, "topic "+string(t.name)+" was not created; try again")
 		default:
 			t.fail = apierror.FromResult(&cr.result)

@@ -3,6 +3,7 @@ package session
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -91,7 +92,7 @@ type joiner struct {
 	fail *apierror.Error // the first refusal by a limit; further partitions are only counted
 }
 
-func (j *joiner) followAll(changes []state.TopicChange) {
+func (j *joiner) followAll(changes []topicstate.TopicChange) {
 	for _, change := range changes {
 		j.follow(change)
 	}
@@ -103,7 +104,7 @@ func (j *joiner) followAll(changes []state.TopicChange) {
 }
 
 // follow adds or removes the partitions of one change.
-func (j *joiner) follow(change state.TopicChange) {
+func (j *joiner) follow(change topicstate.TopicChange) {
 	if change.Name == "" || !j.matches(change.Name) || !j.mayRead(change.Name) {
 		return
 	}

@@ -9,6 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/backlog"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/units"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -49,7 +51,7 @@ const (
 )
 
 // dependenceOn finds out how a queue depends on the publisher. It is too slow to be called for every batch.
-func (p *publication) dependenceOn(view *state.View, t *state.Topic) dependence {
+func (p *publication) dependenceOn(view *state.View, t *topicstate.Topic) dependence {
 	c := p.caller
 	principal := string(c.Peer.Principal)
 	queue := view.Queue(t)
@@ -78,14 +80,14 @@ func (p *publication) dependenceOn(view *state.View, t *state.Topic) dependence 
 // worksForFullQueue reports whether some full queue depends on the publisher. That queue's publishers are waiting, and
 // they may be the workers that the publisher is waiting for.
 func (p *publication) worksForFullQueue(view *state.View) bool {
-	return slices.ContainsFunc(p.caller.Node.Backlog.FullQueues(), func(full *state.Topic) bool {
+	return slices.ContainsFunc(p.caller.Node.Backlog.FullQueues(), func(full *topicstate.Topic) bool {
 		t, exists := view.Topic(full.Name)
 		return exists && t.Spec.Queue && p.dependenceOn(view, t) != independent
 	})
 }
 
 // worksFor returns a function that reports whether the connection belongs to a worker of a queue's group.
-func (c *Caller) worksFor(queue *state.Topic) func(group topic.Name) bool {
+func (c *Caller) worksFor(queue *topicstate.Topic) func(group topic.Name) bool {
 	subject := c.Subject()
 	if !EmptyingQueue.Decide(subject, queue.Name).Allow {
 		return func(topic.Name) bool { return false }
@@ -105,7 +107,7 @@ func (c *Caller) worksFor(queue *state.Topic) func(group topic.Name) bool {
 
 // admit checks a valid batch against the storage quota, and takes room for it if its topic is a queue with limits.
 // bytes is the size of its records. The caller must call endTickets once the publish has its outcome.
-func (p *publication) admit(t *state.Topic, b *state.PublishBatch, bytes int) *apierror.Error {
+func (p *publication) admit(t *topicstate.Topic, b *producerstate.PublishBatch, bytes int) *apierror.Error {
 	fail := p.caller.Node.checkStorage(t.Name, bytes)
 	if !t.Spec.Queue {
 		return fail
@@ -129,9 +131,10 @@ func (p *publication) admit(t *state.Topic, b *state.PublishBatch, bytes int) *a
 }
 
 // isRepeat reports whether the state machine would recognize a batch, and not store it again.
-func (p *publication) isRepeat(view *state.View, b *state.PublishBatch) bool {
+func (p *publication) isRepeat(view *state.View, b *producerstate.PublishBatch) bool {
 	c := p.caller
-	attempt := &state.PublishAttempt{Principal: string(c.Peer.Principal), Producer: p.producer, Key: p.key, Batch: *b}
+	attempt := &producerstate.PublishAttempt{Principal: string(c.Peer.Principal), Producer: p.producer, Key: p.key,
+		Batch: *b}
 	if p.isScheduled {
 		attempt.Batch.Partition = view.SchedulePartition()
 	}
@@ -139,7 +142,7 @@ func (p *publication) isRepeat(view *state.View, b *state.PublishBatch) bool {
 }
 
 // takeRoom adds a ticket for a batch to p.tickets, or returns the error for a full queue.
-func (p *publication) takeRoom(view *state.View, t *state.Topic, id topic.PartitionID,
+func (p *publication) takeRoom(view *state.View, t *topicstate.Topic, id topic.PartitionID,
 	size backlog.Size) *apierror.Error {
 	// The batches of one request for one partition are stored together, so the first must not lock out the others.
 	factor := 1.0
@@ -178,7 +181,7 @@ func (p *publication) takeRoom(view *state.View, t *state.Topic, id topic.Partit
 }
 
 // fullQueueText names the limit that is reached, and the slowest group if the caller may describe it.
-func (c *Caller) fullQueueText(view *state.View, t *state.Topic, id topic.PartitionID, setting string) string {
+func (c *Caller) fullQueueText(view *state.View, t *topicstate.Topic, id topic.PartitionID, setting string) string {
 	limit := fmt.Sprint(t.Spec.MaxRecords)
 	if setting == "max_bytes" {
 		limit = fmt.Sprint(units.Bytes(t.Spec.MaxBytes))

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/waxwing-mq/waxwing/cluster/backlog"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 )
 
 // fullQueuesMax limits the series of waxwing_queue_full_ratio, because tenants choose the names.
@@ -31,7 +31,7 @@ func (c fullQueueCollector) Collect(ch chan<- prometheus.Metric) {
 	}
 
 	var queues []queue
-	c.node.Replica.View().Topics("", func(t *state.Topic) bool {
+	c.node.Replica.View().Topics("", func(t *topicstate.Topic) bool {
 		if backlog.HasLimit(t) {
 			queues = append(queues, queue{string(t.Name), c.node.Backlog.FullPercent(t)})
 		}

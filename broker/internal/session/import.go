@@ -11,6 +11,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/importstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
@@ -29,7 +31,7 @@ const (
 
 // FindImport returns the import that a request names, which may be done, and a view that has it. It compares the name
 // too, because the caller's rights were checked on that.
-func FindImport(c *Caller, name string, id uint64) (*state.View, *state.Import, *apierror.Error) {
+func FindImport(c *Caller, name string, id uint64) (*state.View, *importstate.Import, *apierror.Error) {
 	// After a reconnect, this node may not have applied the beginning yet.
 	if c.Node.Replica.View().ImportByID(topic.Incarnation(id)) == nil {
 		if fail := c.After(protocol.AfterLinearizable); fail != nil {
@@ -145,7 +147,7 @@ func (a *importAppend) command(auth cluster.AuthVersion) ([]byte, *apierror.Erro
 		}
 
 		// The epoch of a dead letter is the ID of the group that lists it, and that can replay its origin.
-		_, isManaged := slices.BinarySearch(managed, state.GroupID(b.Epoch))
+		_, isManaged := slices.BinarySearch(managed, topic.GroupID(b.Epoch))
 		if isManaged && header.IsDeadLetterIn(imp.Name) {
 			header.Epoch = b.Epoch
 		}
@@ -159,7 +161,7 @@ func (a *importAppend) command(auth cluster.AuthVersion) ([]byte, *apierror.Erro
 
 	return state.Encode(&state.AppendImport{ID: imp.ID, Partition: m.Partition, Batches: stored,
 		By: string(c.Peer.Principal), SPKI: c.Peer.SPKI, PolicyVersion: auth.Policy,
-		Linked: managed[:min(len(managed), state.LinkedGroupsMax)]}), nil
+		Linked: managed[:min(len(managed), importstate.LinkedGroupsMax)]}), nil
 }
 
 // checkOrigin refuses an origin that no broker can have given a dead letter. Readers print its topic as it is, and
@@ -178,7 +180,7 @@ func checkOrigin(o *batch.Origin) error {
 
 // managedGroups returns, in order, the groups that send their dead letters to an imported topic, and on which the
 // caller has manage. A copy has none.
-func (a *importAppend) managedGroups(view *state.View, imp *state.Import) (managed []state.GroupID) {
+func (a *importAppend) managedGroups(view *state.View, imp *importstate.Import) (managed []topic.GroupID) {
 	if imp.Name != imp.Source.Topic {
 		return nil
 	}
@@ -242,7 +244,7 @@ func (a *importAppend) diskFull(text string) *apierror.Error {
 }
 
 // answer converts the outcome of the command.
-func (a *importAppend) answer(_ *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
+func (a *importAppend) answer(_ *apply.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
 	switch {
 	case fail == nil:
 		return &protocol.OK{Applied: index}, nil

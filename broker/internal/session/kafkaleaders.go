@@ -7,6 +7,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -15,7 +17,7 @@ const (
 	kafkaLeadersWait  = 2 * time.Second        // covers the second for which the state may refuse a change
 )
 
-// RecordKafkaLeaders keeps state.KafkaLeaders current until ctx ends, so that the leader epoch rises whenever a
+// RecordKafkaLeaders keeps memberstate.KafkaLeaders current until ctx ends, so that the leader epoch rises whenever a
 // partition gets another leader. Only the leader runs it.
 func (n *Node) RecordKafkaLeaders(ctx context.Context) {
 	for range tick.NowAndEvery(ctx, kafkaLeadersEvery) {
@@ -31,7 +33,7 @@ func (n *Node) RecordKafkaLeaders(ctx context.Context) {
 			}
 		}
 
-		cmd := &state.SetKafkaLeaders{Leader: n.ID, Offline: offline}
+		cmd := &memberstate.SetKafkaLeaders{Leader: n.ID, Offline: offline}
 		if !view.KafkaLeaders().Matches(cmd) {
 			_, _, _ = n.Replica.ProposeAndWait(ctx, state.Encode(cmd)) // The next round repeats it after a failure.
 		}
@@ -39,7 +41,7 @@ func (n *Node) RecordKafkaLeaders(ctx context.Context) {
 }
 
 // KafkaLeaders returns the leader epoch of all partitions, and what it stands for. Every caller may know both.
-func (a *Access) KafkaLeaders() (state.Epoch, *state.KafkaLeaders) {
+func (a *Access) KafkaLeaders() (timeline.Epoch, *memberstate.KafkaLeaders) {
 	view := a.caller.Node.Replica.View()
 	return view.KafkaLeaderEpoch(), view.KafkaLeaders()
 }
@@ -47,7 +49,7 @@ func (a *Access) KafkaLeaders() (state.Epoch, *state.KafkaLeaders) {
 // AwaitElectionEpoch waits until the leader epoch has risen for the leader that this node knows, for at most two
 // seconds. Some clients ignore a new leader that comes with the old epoch.
 func (a *Access) AwaitElectionEpoch() {
-	a.awaitKafkaLeaders(func(recorded *state.KafkaLeaders) bool {
+	a.awaitKafkaLeaders(func(recorded *memberstate.KafkaLeaders) bool {
 		_, leader := a.Nodes()
 		return recorded.Leader == "" || recorded.Leader == leader
 	})
@@ -56,10 +58,10 @@ func (a *Access) AwaitElectionEpoch() {
 // AwaitReassignmentEpoch waits until the leader epoch has risen for the reassignments that this node has applied, for
 // at most two seconds.
 func (a *Access) AwaitReassignmentEpoch() {
-	a.awaitKafkaLeaders(func(recorded *state.KafkaLeaders) bool { return !recorded.Stale })
+	a.awaitKafkaLeaders(func(recorded *memberstate.KafkaLeaders) bool { return !recorded.Stale })
 }
 
-func (a *Access) awaitKafkaLeaders(isCurrent func(*state.KafkaLeaders) bool) {
+func (a *Access) awaitKafkaLeaders(isCurrent func(*memberstate.KafkaLeaders) bool) {
 	ctx, cancel := context.WithTimeout(a.caller.ctx, kafkaLeadersWait)
 	defer cancel()
 

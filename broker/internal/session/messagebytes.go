@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -21,7 +21,7 @@ func (n *Node) recordBytes() int {
 }
 
 // batchLimits returns the limits of a blob for a topic, except max_message_bytes.
-func (n *Node) batchLimits(t *state.Topic) batch.Limits {
+func (n *Node) batchLimits(t *topicstate.Topic) batch.Limits {
 	l := n.Limits.Batch()
 	l.RecordBytes = n.recordBytes()
 	if t.Spec.MaxEventAhead > 0 && !t.Spec.AppendTime {
@@ -31,7 +31,7 @@ func (n *Node) batchLimits(t *state.Topic) batch.Limits {
 }
 
 // checkMessageBytes applies a topic's max_message_bytes to a record, or to the batch of a Kafka producer.
-func checkMessageBytes(t *state.Topic, what string, bytes int) *apierror.Error {
+func checkMessageBytes(t *topicstate.Topic, what string, bytes int) *apierror.Error {
 	if most := t.Spec.MaxMessageBytes; most > 0 && uint64(bytes) > most {
 		return apierror.New(protocol.CodeTooLarge, fmt.Sprintf("the %s has %d bytes, and max_message_bytes "+
 			"(max.message.bytes) of topic %s is %d; send less, or raise it", what, bytes, t.Name, most))
@@ -42,7 +42,7 @@ func checkMessageBytes(t *state.Topic, what string, bytes int) *apierror.Error {
 // checkEachRecord applies a topic's max_message_bytes to each of some records, which must be valid otherwise. check
 // runs batch.Scan or batch.Check on the records with the given limits. That second pass is made only if the topic's
 // limit is below the node's.
-func checkEachRecord(t *state.Topic, limits batch.Limits, check func(batch.Limits) error) *apierror.Error {
+func checkEachRecord(t *topicstate.Topic, limits batch.Limits, check func(batch.Limits) error) *apierror.Error {
 	most := t.Spec.MaxMessageBytes
 	if most == 0 || most >= uint64(limits.RecordBytes) {
 		return nil
@@ -60,7 +60,7 @@ func checkEachRecord(t *state.Topic, limits batch.Limits, check func(batch.Limit
 }
 
 // checkBlob is checkEachRecord for a blob.
-func checkBlob(t *state.Topic, limits *Limits, blob []byte) *apierror.Error {
+func checkBlob(t *topicstate.Topic, limits *Limits, blob []byte) *apierror.Error {
 	return checkEachRecord(t, limits.Batch(), func(l batch.Limits) error {
 		_, err := batch.Scan(blob, l)
 		return err

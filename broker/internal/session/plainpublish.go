@@ -6,6 +6,9 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/idempotency"
@@ -29,20 +32,20 @@ func PlainPublish(c *Caller, id uint64, m *protocol.PlainPublish) error {
 			return nil, fail
 		}
 
-		plain := &state.PlainPublish{Key: m.Key, Digest: m.Digest, Memo: m.Memo, Publish: cmd}
+		plain := &producerstate.PlainPublish{Key: m.Key, Digest: m.Digest, Memo: m.Memo, Publish: cmd}
 		plain.UntracedDigest = idempotency.UntracedPublish(m, cmd.Batches[0].Records)
 		return state.AppendPlainPublish(make([]byte, 0, size+len(cmd.Principal)), plain), nil
 	}, p.answerPlain)
 }
 
 // answerPlain makes the answer to a PlainPublish from the result of its command.
-func (p *publication) answerPlain(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message,
+func (p *publication) answerPlain(r *apply.Result, index uint64, fail *apierror.Error) (protocol.Message,
 	*apierror.Error) {
 	if fail != nil {
 		return nil, fail
 	}
 
-	m := &protocol.PlainPublished{Applied: index, Duplicate: r.Status == state.StatusDuplicate, TimeMs: r.TimeMs,
+	m := &protocol.PlainPublished{Applied: index, Duplicate: r.Status == apply.StatusDuplicate, TimeMs: r.TimeMs,
 		Memo: r.Memo, Offsets: make([]int64, len(r.Batches))}
 	for i := range r.Batches {
 		m.Offsets[i] = int64(r.Batches[i].Offset)
@@ -55,7 +58,7 @@ func (p *publication) answerPlain(r *state.Result, index uint64, fail *apierror.
 }
 
 // CheckRecord refuses a record that would make its batch fail. It is for front ends that build batches.
-func (a *Access) CheckRecord(t *state.Topic, r *batch.Record) *apierror.Error {
+func (a *Access) CheckRecord(t *topicstate.Topic, r *batch.Record) *apierror.Error {
 	limits := a.caller.Node.batchLimits(t)
 	limits.RecordBytes = min(limits.RecordBytes, limits.Bytes)
 	if err := batch.Check(r, &limits); err != nil {

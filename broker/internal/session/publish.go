@@ -10,6 +10,9 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/backlog"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -85,7 +88,8 @@ func (c recordCount) countPublished(m *Metrics) {
 // check returns the command for the batches that pass all checks. It also creates missing topics that an auto_create
 // rule covers, and waits for them. Each batch has an entry in p.targets, which keeps its topic or its own error. A
 // returned error refuses all batches.
-func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd state.Publish, fail *apierror.Error) {
+func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd producerstate.Publish,
+	fail *apierror.Error) {
 	c := p.caller
 	if fail := checkPublishSize(c.Node, m); fail != nil {
 		return cmd, fail
@@ -94,7 +98,8 @@ func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd 
 	p.producer = m.Producer
 	p.targets = targetsOf(c.Node.Replica.View(), m.Batches)
 	p.counts = make([]recordCount, 0, len(m.Batches))
-	cmd = state.Publish{Producer: m.Producer, Atomic: m.Atomic, Batches: make([]state.PublishBatch, 0, len(m.Batches))}
+	cmd = producerstate.Publish{Producer: m.Producer, Atomic: m.Atomic,
+		Batches: make([]producerstate.PublishBatch, 0, len(m.Batches))}
 	cmd.Principal = string(c.Peer.Principal)
 	cmd.SPKI = c.Peer.SPKI
 
@@ -117,7 +122,7 @@ func (p *publication) check(auth cluster.AuthVersion, m *protocol.Publish) (cmd 
 			continue
 		}
 
-		var b state.PublishBatch
+		var b producerstate.PublishBatch
 		b, t.fail = checkBatch(c.Node, t.topic, &m.Batches[i])
 		if t.fail == nil {
 			t.fail = checkBlob(t.topic, &c.Node.Limits, b.Records)
@@ -172,7 +177,8 @@ func checkPublishSize(n *Node, m *protocol.Publish) *apierror.Error {
 }
 
 // checkBatch finds the partition of a batch, validates its records, and returns the batch for the command.
-func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.PublishBatch, fail *apierror.Error) {
+func checkBatch(n *Node, t *topicstate.Topic, m *protocol.PublishBatch) (b producerstate.PublishBatch,
+	fail *apierror.Error) {
 	switch {
 	case m.Incarnation != 0 && topic.Incarnation(m.Incarnation) != t.Incarnation:
 		return b, apierror.New(protocol.CodeRecreated,
@@ -195,14 +201,14 @@ func checkBatch(n *Node, t *state.Topic, m *protocol.PublishBatch) (b state.Publ
 		return b, apierror.Invalid("the batch has %d records, but the frame says %d", info.Count, m.Count)
 	}
 
-	return state.PublishBatch{Partition: t.Partitions[m.Partition], Incarnation: t.Incarnation, Epoch: m.Epoch,
+	return producerstate.PublishBatch{Partition: t.Partitions[m.Partition], Incarnation: t.Incarnation, Epoch: m.Epoch,
 		Sequence: m.Sequence, Acked: m.Acked, Expects: m.Expects, Expect: topic.Offset(m.Expect), Info: info,
 		Records: records}, nil
 }
 
 // answer makes the answer to a publish. It merges the results of the command with the errors of the batches that check
 // has refused. fail is the error of the command as a whole.
-func (p *publication) answer(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
+func (p *publication) answer(r *apply.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
 	if fail == nil && len(r.Batches) != len(p.counts) {
 		fail = apierror.From(p.caller.Node.Logger, fmt.Errorf("%d results for %d batches", len(r.Batches), len(p.counts)))
 		fail = fail.WithOutcome(protocol.OutcomeUnknown)
@@ -229,11 +235,11 @@ func (p *publication) answer(r *state.Result, index uint64, fail *apierror.Error
 
 		if b := &r.Batches[next]; b.Status.Done() {
 			m.Batches[i] = protocol.PublishedBatch{Incarnation: uint64(t.topic.Incarnation), Offset: int64(b.Offset),
-				TimeMs: b.TimeMs, Duplicate: b.Status == state.StatusDuplicate}
+				TimeMs: b.TimeMs, Duplicate: b.Status == apply.StatusDuplicate}
 			sum.records += p.counts[next].records
 			sum.bytes += p.counts[next].bytes
 		} else {
-			t.fail = apierror.FromResult(&state.Result{Status: b.Status, Text: b.Text}).WithPart(uint32(i), b.Offset)
+			t.fail = apierror.FromResult(&apply.Result{Status: b.Status, Text: b.Text}).WithPart(uint32(i), b.Offset)
 		}
 
 		next++
@@ -258,7 +264,7 @@ func (p *publication) answer(r *state.Result, index uint64, fail *apierror.Error
 // for the client. size is reserved in the window, and recordBytes counts against the quota.
 func (p *publication) propose(id uint64, m *protocol.Publish, size, recordBytes int,
 	command func(cluster.AuthVersion) ([]byte, *apierror.Error),
-	answer func(*state.Result, uint64, *apierror.Error) (protocol.Message, *apierror.Error)) error {
+	answer func(*apply.Result, uint64, *apierror.Error) (protocol.Message, *apierror.Error)) error {
 	c := p.caller
 
 	// A topic has a publish limit while its compaction or tiering is behind.
@@ -301,7 +307,7 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, recordBytes 
 		return nil
 	}
 
-	done := func(r state.Result, index uint64, err error) {
+	done := func(r apply.Result, index uint64, err error) {
 		p.endTickets(index)
 		c.window.release(size)
 		fail := apierror.FromResult(&r)
@@ -313,7 +319,7 @@ func (p *publication) propose(id uint64, m *protocol.Publish, size, recordBytes 
 		c.Answer(id, m, fail)
 	}
 	if cmd == nil {
-		done(state.Result{}, 0, nil)
+		done(apply.Result{}, 0, nil)
 	} else {
 		c.Node.Replica.SubmitRechecked(authVersion, p.recheck, nil, cmd, done)
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -86,8 +87,8 @@ func (n *Node) ReviewQueue(ctx context.Context, account *Account, queue topic.Na
 
 	// The last command ends the review, so one is sent even if there are no groups.
 	for {
-		count := min(len(groups), state.ReviewedGroupsMax)
-		cmd := &state.ReviewQueue{Queue: queue, Seen: view.Applied(), Groups: groups[:count], More: count < len(groups)}
+		count := min(len(groups), groupstate.ReviewedGroupsMax)
+		cmd := &groupstate.ReviewQueue{Queue: queue, Seen: view.Applied(), Groups: groups[:count], More: count < len(groups)}
 		groups = groups[count:]
 
 		result, index, err := n.Replica.SubmitUnlessRefused(ctx, version, state.Encode(cmd))
@@ -113,7 +114,7 @@ func (n *Node) ReviewQueue(ctx context.Context, account *Account, queue topic.Na
 
 // entitledGroups returns the groups to attach to a queue: they match it, are not attached yet, and have a user with a
 // right on it.
-func entitledGroups(p *policy.Policy, view *state.View, queue topic.Name) (list []state.ReviewedGroup) {
+func entitledGroups(p *policy.Policy, view *state.View, queue topic.Name) (list []groupstate.ReviewedGroup) {
 	t, _ := view.Topic(queue)
 	groups := slices.DeleteFunc(view.MatchingGroups(queue), func(name topic.Name) bool {
 		return !chosenWithRight(p, view, name, t)
@@ -129,7 +130,7 @@ func entitledGroups(p *policy.Policy, view *state.View, queue topic.Name) (list 
 		}
 
 		_, isKafka := view.KafkaGroup(name)
-		reviewed := state.ReviewedGroup{Group: name, Subscribers: isKafka}
+		reviewed := groupstate.ReviewedGroup{Group: name, Subscribers: isKafka}
 		for _, user := range view.GroupUsers(name) {
 			attaches, consumes := rightOnQueue(p.For(user), queue, isKafka)
 			if attaches && !view.IdentityRevoked(user) {

@@ -5,7 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -45,7 +45,7 @@ func (p *publication) recheck() (cluster.AuthVersion, bool) {
 
 // DoWithSameRights is Do for a request that cannot be authorised again from the start. If the leader refuses the
 // command as stale, it repeats the command, provided that the newer policy gives the caller exactly the same rights.
-func (c *Caller) DoWithSameRights(auth cluster.AuthVersion, cmd []byte) (state.Result, uint64, *apierror.Error) {
+func (c *Caller) DoWithSameRights(auth cluster.AuthVersion, cmd []byte) (apply.Result, uint64, *apierror.Error) {
 	before := c.Node.Authority.Policy()
 	// If the policy has changed since auth, the rights that allowed the request are not known any more.
 	rightsKnown := before.Version() == auth.Policy

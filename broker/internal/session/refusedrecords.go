@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 )
@@ -19,7 +19,7 @@ type recordRule struct {
 }
 
 // recordRules returns what checkBatch and checkBlob demand of each record for a topic.
-func recordRules(n *Node, t *state.Topic, limits batch.Limits) []recordRule {
+func recordRules(n *Node, t *topicstate.Topic, limits batch.Limits) []recordRule {
 	awaitsClock := n.Replica.AwaitsClockAcceptance()
 	topicBytes := t.Spec.MaxMessageBytes
 	return []recordRule{
@@ -42,7 +42,7 @@ func recordRules(n *Node, t *state.Topic, limits batch.Limits) []recordRule {
 
 // nameRefusedRecords adds to the error of a batch which of its records the topic does not take. A client then needs
 // only one more attempt for the others. Batches that pass their checks do not pay for this search.
-func nameRefusedRecords(n *Node, t *state.Topic, m *protocol.PublishBatch, fail *apierror.Error) *apierror.Error {
+func nameRefusedRecords(n *Node, t *topicstate.Topic, m *protocol.PublishBatch, fail *apierror.Error) *apierror.Error {
 	if code := fail.Code(); m.Count < 2 || code != protocol.CodeInvalid && code != protocol.CodeTooLarge {
 		return fail
 	}

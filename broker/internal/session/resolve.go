@@ -6,6 +6,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/prefetch"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -14,7 +15,7 @@ import (
 // target is a topic that a caller wants to publish to. If it has neither topic nor fail, it is allowed but missing.
 type target struct {
 	name  topic.Name // as the caller sent it
-	topic *state.Topic
+	topic *topicstate.Topic
 	fail  *apierror.Error
 
 	created bool // This request has created the topic.

@@ -2,7 +2,7 @@ package session
 
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -13,7 +13,7 @@ import (
 const runBytes = 128
 
 // newRun returns a run of a batch, without records.
-func newRun(p *state.Partition, b *batch.Batch) protocol.Run {
+func newRun(p *topicstate.Partition, b *batch.Batch) protocol.Run {
 	r := protocol.Run{Topic: string(p.Topic), Partition: p.Index, Incarnation: uint64(p.Incarnation), ID: uint64(p.ID),
 		TimeMs: b.TimeMs, Publisher: b.Publisher, SPKI: b.SPKI, PolicyVer: b.PolicyVersion}
 	if o := b.Origin; o != nil {
@@ -43,7 +43,7 @@ func (r *runs) full() bool { return r.overhead >= protocol.RunsMax*runBytes }
 // add adds the records of a part from the cursor on, and lowers part.Next if some do not fit. The batches of the part
 // must be uncompressed.
 func (r *runs) add(reader *Reader, cur *cursor, part *protocol.DeliverPart) (fail *apierror.Error) {
-	p := state.Partition{ID: cur.id, Topic: cur.key.name, Index: cur.key.partition, Incarnation: cur.key.incarnation}
+	p := topicstate.Partition{ID: cur.id, Topic: cur.key.name, Index: cur.key.partition, Incarnation: cur.key.incarnation}
 	var b batch.Batch
 	for stored := part.Batches; len(stored) > 0 && fail == nil; {
 		if stored, fail = reader.Parse(stored, &b); fail != nil {
@@ -62,7 +62,8 @@ func (r *runs) add(reader *Reader, cur *cursor, part *protocol.DeliverPart) (fai
 
 // addBatch adds the unexpired records of a batch, starting at the offset from. It returns the offset of the first
 // record that did not fit, or -1 if all did.
-func (r *runs) addBatch(reader *Reader, p *state.Partition, b *batch.Batch, from topic.Offset) (topic.Offset, error) {
+func (r *runs) addBatch(reader *Reader, p *topicstate.Partition, b *batch.Batch, from topic.Offset) (topic.Offset,
+	error) {
 	var record batch.Record
 	var last *protocol.Run
 	var names batch.Names

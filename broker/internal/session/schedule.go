@@ -6,7 +6,9 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/idempotency"
@@ -28,11 +30,11 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 		cmd, fail := pub.scheduleCommand(auth, p, publish, credential, c.Node.Replica.LogTimeMs())
 		if fail == nil {
 			uncount() // an earlier attempt
-			record := state.Scheduled{By: string(c.Peer.Principal), Bytes: n.bytes}
+			record := schedulestate.Scheduled{By: string(c.Peer.Principal), Bytes: n.bytes}
 			uncount = c.Node.Storage.NoteScheduled(c.Node.Authority.Policy(), pub.targets[0].topic.Name, record.StoredBytes())
 		}
 		return cmd, fail
-	}, func(r *state.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
+	}, func(r *apply.Result, index uint64, fail *apierror.Error) (protocol.Message, *apierror.Error) {
 		if fail != nil {
 			if fail.Outcome() != protocol.OutcomeUnknown {
 				uncount()
@@ -42,13 +44,13 @@ func (c *Caller) Schedule(id uint64, p *protocol.Schedule) error {
 		n.countPublished(c.Node.Metrics)
 
 		// The record is written a second time at its delivery. If it is canceled, as many bytes of others may be requeued.
-		if r.Status == state.StatusDuplicate {
+		if r.Status == apply.StatusDuplicate {
 			uncount()
 		} else {
 			c.chargePublish(n.bytes)
 		}
 		return &protocol.Scheduled{ID: uint64(r.Offset), DueMs: r.DueMs,
-			Duplicate: r.Status == state.StatusDuplicate, Applied: index}, nil
+			Duplicate: r.Status == apply.StatusDuplicate, Applied: index}, nil
 	})
 }
 

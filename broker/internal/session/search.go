@@ -5,6 +5,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // Search runs a search of the topics when it is the turn of the caller's identity. search must not wait for anything.
@@ -20,7 +23,7 @@ func (c *Caller) Search(search func()) {
 }
 
 // Refuses is cluster.Replica.Refuses. The dry run of a costly command waits for the turn of the identity.
-func (c *Caller) Refuses(auth cluster.AuthVersion, cmd []byte) (state.Result, bool) {
+func (c *Caller) Refuses(auth cluster.AuthVersion, cmd []byte) (apply.Result, bool) {
 	// Commits must not wait behind searches. Nor must a revocation, because the thief may have the admin's identity.
 	if !state.IsCostly(cmd) {
 		return c.Node.Replica.Refuses(auth, cmd)
@@ -30,9 +33,9 @@ func (c *Caller) Refuses(auth cluster.AuthVersion, cmd []byte) (state.Result, bo
 }
 
 // TopicsOf returns the topics that a group consumes, by name. It includes those that the caller may not see.
-func (c *Caller) TopicsOf(view *state.View, spec *state.GroupSpec) (topics []*state.Topic) {
+func (c *Caller) TopicsOf(view *state.View, spec *protocol.GroupSpec) (topics []*topicstate.Topic) {
 	c.Search(func() {
-		view.TopicsOf(spec, func(t *state.Topic) bool {
+		view.TopicsOf(spec, func(t *topicstate.Topic) bool {
 			topics = append(topics, t)
 			return true
 		})

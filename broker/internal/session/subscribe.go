@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -139,7 +139,7 @@ func (s *Starts) offsetAt(ctx context.Context, id topic.PartitionID) (topic.Offs
 }
 
 // Of returns the start offset in a partition.
-func (s *Starts) Of(p state.Partition) (topic.Offset, *apierror.Error) {
+func (s *Starts) Of(p topicstate.Partition) (topic.Offset, *apierror.Error) {
 	n := s.caller.Node
 	id := p.ID
 	start := s.start

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -190,9 +191,9 @@ func (s *subscription) eachPartition(view *state.View, f func(cursorKey, topic.P
 	}
 
 	// f may wait for a disk or the bucket, so it is not called during the search.
-	var topics []*state.Topic
+	var topics []*topicstate.Topic
 	s.caller.Search(func() {
-		view.TopicsMatching(patterns, func(t *state.Topic) bool {
+		view.TopicsMatching(patterns, func(t *topicstate.Topic) bool {
 			topics = append(topics, t)
 			return true
 		})

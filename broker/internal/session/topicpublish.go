@@ -6,7 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -64,11 +64,11 @@ func (p *TopicPublish) Limits() (_ batch.Limits, compacted bool) {
 // CheckBlobs checks records for the resolved topic, and returns one batch of the command for each blob. header has the
 // fields that all batches share. If all blobs pass, the write is audited, and the caller must call End.
 func (p *TopicPublish) CheckBlobs(producer [16]byte, header protocol.PublishBatch, blobs []protocol.PlainBatch) (
-	batches []state.PublishBatch, fail *apierror.Error) {
+	batches []producerstate.PublishBatch, fail *apierror.Error) {
 	c := p.publication.caller
 	t := p.publication.targets[0].topic
 
-	batches = make([]state.PublishBatch, len(blobs))
+	batches = make([]producerstate.PublishBatch, len(blobs))
 	for i, blob := range blobs {
 		header.Count, header.Records = blob.Count, blob.Records
 		batches[i], fail = checkBatch(c.Node, t, &header)

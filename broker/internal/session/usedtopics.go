@@ -4,7 +4,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/broker/audit"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -73,7 +73,7 @@ func (c *Caller) auditRead(id topic.PartitionID) {
 }
 
 // auditWrite audits the connection's first write to a topic. It is called for each batch that has passed its checks.
-func (c *Caller) auditWrite(t *state.Topic) {
+func (c *Caller) auditWrite(t *topicstate.Topic) {
 	if c.used.first(topicWritten, uint64(t.Incarnation)) {
 		c.Audit(audit.Write, "resource", string(t.Name))
 	}

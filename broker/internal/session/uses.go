@@ -3,13 +3,13 @@ package session
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 )
 
 // Uses returns the current use of each limit of the cluster, and of this node's limit on connections.
-func (n *Node) Uses() []state.Use {
+func (n *Node) Uses() []apply.Use {
 	l := &n.Limits
-	connections := state.Use{Limit: "connections", Max: l.Connections, MaxEach: min(l.ConnectionsPerIdentity,
+	connections := apply.Use{Limit: "connections", Max: l.Connections, MaxEach: min(l.ConnectionsPerIdentity,
 		l.Connections)}
 
 	n.Accounts.mu.Lock()

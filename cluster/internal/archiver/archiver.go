@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftlog"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -72,7 +73,7 @@ type Options struct {
 	ActiveEmpty func() bool // nothing but merges has happened since the last rotation
 	ErasureLate func() bool // erasure cannot wait for the archive any longer
 
-	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	Propose func(ctx context.Context, cmd []byte) (apply.Result, uint64, error)
 	Guard   *cloneguard.Guard
 
 	// Prepare must succeed in each term before anything is uploaded.

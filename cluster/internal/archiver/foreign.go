@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/internal/cloneguard"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
@@ -24,7 +25,7 @@ import (
 
 // beginWriter commits a random writer ID for the objects of this term.
 func (a *Archiver) beginWriter(ctx context.Context) error {
-	cmd := state.Encode(&state.BeginWriter{ID: 1 + rand.N[state.WriterID](math.MaxUint32)})
+	cmd := state.Encode(&state.BeginWriter{ID: 1 + rand.N[tierstate.WriterID](math.MaxUint32)})
 	_, index, err := a.Propose(ctx, cmd)
 	if err != nil {
 		return err

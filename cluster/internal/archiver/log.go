@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
@@ -135,7 +136,7 @@ func (a *Archiver) logGap(from, to uint64) {
 }
 
 // extend adds entries to a chain.
-func extend(chain state.Chain, entries []archive.Entry) state.Chain {
+func extend(chain timeline.Chain, entries []archive.Entry) timeline.Chain {
 	for i := range entries {
 		chain = entries[i].Extend(chain)
 	}
@@ -144,7 +145,7 @@ func extend(chain state.Chain, entries []archive.Entry) state.Chain {
 
 // chainAt returns the chain of a state as it was at an earlier entry. The chain is a sum, so it subtracts the entries
 // since then, which the raft log must still have.
-func (a *Archiver) chainAt(ctx context.Context, view *state.View, index uint64) (state.Chain, error) {
+func (a *Archiver) chainAt(ctx context.Context, view *state.View, index uint64) (timeline.Chain, error) {
 	chain := view.Chain()
 	for index < view.Applied() {
 		entries, _, _, err := a.readLog(index+1, view.Applied())

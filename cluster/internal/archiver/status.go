@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/control"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -34,9 +35,9 @@ type progress struct {
 
 	uploaded   uint64 // the entries up to this one are uploaded, or were skipped in a gap
 	uploadedMs int64
-	chain      state.Chain // this node's chain at the entry uploaded
-	logBytes   int64       // the size of the log that was uploaded since base
-	wanted     uint64      // a base waits for this entry
+	chain      timeline.Chain // this node's chain at the entry uploaded
+	logBytes   int64          // the size of the log that was uploaded since base
+	wanted     uint64         // a base waits for this entry
 
 	lastObject string // the base or log object that this leader has uploaded last
 

@@ -37,9 +37,9 @@ func (c *Cleaner) cleanAborted(ctx context.Context) (err error) {
 	}
 
 	// Record the progress, even after a failure.
-	var positions []state.Position
+	var positions []topic.Position
 	for id, at := range reached {
-		positions = append(positions, state.Position{Partition: id, Offset: at})
+		positions = append(positions, topic.Position{Partition: id, Offset: at})
 	}
 
 	for some := range slices.Chunk(positions, state.MarkCleanMax) {
@@ -59,7 +59,7 @@ func (c *Cleaner) cleanAborted(ctx context.Context) (err error) {
 // removeAborted rewrites a segment without its aborted records. If that works, it advances reached, the offsets below
 // which partitions have no aborted records.
 func (c *Cleaner) removeAborted(ctx context.Context, view *state.View, sealed storage.Sealed,
-	spans map[topic.PartitionID]state.OffsetRange, reached map[topic.PartitionID]topic.Offset) error {
+	spans map[topic.PartitionID]topic.OffsetRange, reached map[topic.PartitionID]topic.Offset) error {
 	s := candidate{Sealed: sealed}
 	ends := map[topic.PartitionID]topic.Offset{}
 	for e := range sealed.Extents.All() {

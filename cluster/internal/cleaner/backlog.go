@@ -6,7 +6,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -26,7 +26,7 @@ type backlog struct {
 }
 
 type topicBacklog struct {
-	*state.Topic
+	*topicstate.Topic
 	all    float64                // bytes in sealed segments
 	found  float64                // obsolete bytes in segments that are worth rewriting
 	unread map[*partition]float64 // bytes that no pass has read yet

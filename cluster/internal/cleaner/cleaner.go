@@ -9,6 +9,8 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -47,7 +49,7 @@ type Cleaner struct {
 	abortedMs     int64 // log time at which cleanAborted may rotate again
 	backlog       backlog
 
-	needs       state.NeedsCache
+	needs       groupstate.NeedsCache
 	kept        map[queueExtent]keptJobs
 	quotaWrites pace
 	quotaMs     int64 // log time at which cleanQueues may rotate again
@@ -113,7 +115,7 @@ func (c *Cleaner) refresh() []*partition {
 	view := c.View()
 	known := c.partitions
 	c.partitions = map[topic.PartitionID]*partition{}
-	view.Topics("", func(t *state.Topic) bool {
+	view.Topics("", func(t *topicstate.Topic) bool {
 		if !t.Spec.Compact {
 			return true
 		}
@@ -139,16 +141,16 @@ func (c *Cleaner) refresh() []*partition {
 // markClean advances the clean offset of partitions, which starts the ageing of the tombstones below it. A partition
 // has only one such time, so it waits until the tombstones below its previous clean offset have been found.
 func (c *Cleaner) markClean(ctx context.Context, parts []*partition) error {
-	var positions []state.Position
+	var positions []topic.Position
 	for _, p := range parts {
 		if below := p.cleanBelow(); !p.hasTombstonesToFind() && below > max(p.CleanBelow, p.Low) {
-			positions = append(positions, state.Position{Partition: p.ID, Offset: below})
+			positions = append(positions, topic.Position{Partition: p.ID, Offset: below})
 		}
 	}
 	return c.proposeCleanOffsets(ctx, positions...)
 }
 
-func (c *Cleaner) proposeCleanOffsets(ctx context.Context, positions ...state.Position) error {
+func (c *Cleaner) proposeCleanOffsets(ctx context.Context, positions ...topic.Position) error {
 	for some := range slices.Chunk(positions, state.MarkCleanMax) {
 		if err := c.Propose(ctx, state.Encode(&state.MarkClean{Below: some})); err != nil {
 			return err

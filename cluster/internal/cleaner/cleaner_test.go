@@ -12,6 +12,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -134,7 +136,7 @@ func TestModel(t *testing.T) {
 			"new leader":     func(*rapid.T) { w.cleaner.Reset() },
 			"trim": func(*rapid.T) {
 				w.apply(state.Encode(
-					&state.Trim{Offsets: []state.LowOffset{{Partition: partitionID, Low: w.part().Low + 1}}}))
+					&state.Trim{Offsets: []topicstate.LowOffset{{Partition: partitionID, Low: w.part().Low + 1}}}))
 			},
 		})
 
@@ -250,7 +252,7 @@ func TestPace(t *testing.T) {
 func TestOverdueRecordsIgnoreThePace(t *testing.T) {
 	w := newWorld(t, 0)
 	w.padding = 256 << 20
-	w.apply(state.Encode(&state.AlterTopic{Name: "prices", Spec: state.Spec{CompactWithin: 5 * time.Minute}}))
+	w.apply(state.Encode(&state.AlterTopic{Name: "prices", Spec: protocol.TopicSpec{CompactWithin: 5 * time.Minute}}))
 	for range 20 {
 		w.publish(value("a"))
 		w.rotate()

@@ -152,7 +152,7 @@ func (c *Cleaner) findTombstones(ctx context.Context, p *partition, extents []ex
 	reached, err := c.newPass(p, math.MaxInt64, true).run(ctx, extents, p.tombstonesFrom, p.tombstonesEnd())
 	if errors.Is(err, errNotClean) {
 		delete(c.partitions, p.ID)
-		return c.proposeCleanOffsets(ctx, state.Position{Partition: p.ID})
+		return c.proposeCleanOffsets(ctx, topic.Position{Partition: p.ID})
 	}
 	if err == nil {
 		p.tombstonesFrom = min(reached, p.tombstonesEnd()) // a pass reads whole batches

@@ -3,15 +3,16 @@ package cleaner
 import (
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage/plan"
 )
 
 // partition is what the cleaner knows about a partition.
 type partition struct {
-	state.Partition
-	spec state.Spec
+	topicstate.Partition
+	spec protocol.TopicSpec
 
 	keysFrom       topic.Offset // where the next window of keys begins
 	tombstonesFrom topic.Offset // where the next window of tombstones begins
@@ -45,7 +46,7 @@ func (c cause) and(o cause) cause {
 }
 
 // update adopts the current offsets, and forgets records that are gone.
-func (p *partition) update(now state.Partition) {
+func (p *partition) update(now topicstate.Partition) {
 	p.Partition = now
 	p.keysFrom = max(p.keysFrom, p.Low)
 	p.tombstonesFrom = max(p.tombstonesFrom, p.Low)

@@ -10,6 +10,7 @@ import (
 	"sort"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -34,7 +35,7 @@ type keptJobs struct {
 
 // queuePartition is a partition of a queue that may have records to remove.
 type queuePartition struct {
-	*state.Needs
+	*groupstate.Needs
 	hasFullQuota bool
 }
 
@@ -98,7 +99,7 @@ func (c *Cleaner) cleanQueues(ctx context.Context) error {
 // queuePartitions returns the partitions of queues that have gaps between their needed ranges, or a full quota.
 func (c *Cleaner) queuePartitions(view *state.View) map[topic.PartitionID]queuePartition {
 	parts := map[topic.PartitionID]queuePartition{}
-	for id, needs := range c.needs.Get(view) {
+	for id, needs := range c.needs.Get(&view.GroupView) {
 		p, _ := view.Partition(id)
 		hasFullQuota := needs.Ranges[0].From < p.Next && c.HasFullQuota(p.Topic)
 		if len(needs.Ranges) > 1 || hasFullQuota {
@@ -180,7 +181,7 @@ func (c *Cleaner) queueCandidates(segments []storage.Sealed,
 
 // removeUnneeded rewrites a segment without the records that its queues do not need.
 func (c *Cleaner) removeUnneeded(ctx context.Context, s *queueCandidate) error {
-	current := c.needs.Get(c.View()) // A group may have been created or reset during an earlier merge.
+	current := c.needs.Get(&c.View().GroupView) // A group may have been created or reset during an earlier merge.
 	after := map[queueExtent]keptJobs{}
 
 	for _, e := range s.extents {
@@ -199,7 +200,7 @@ func (c *Cleaner) removeUnneeded(ctx context.Context, s *queueCandidate) error {
 }
 
 // unneeded lists the records of an extent that lie outside the needed ranges.
-func unneeded(e *storage.Extent, needed []state.OffsetRange) (lists []*obsolete) {
+func unneeded(e *storage.Extent, needed []topic.OffsetRange) (lists []*obsolete) {
 	runs := batch.RunBuilder{Base: e.Base}
 	flush := func(end topic.Offset) {
 		if r := runs.Runs(); r != "" {

@@ -10,6 +10,11 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/cleaner"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/segmentstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
@@ -44,17 +49,17 @@ type published struct {
 }
 
 func newWorld(t rapid.TB, keysMax int) *world {
-	w := &world{t: t, machine: state.New(state.Limits{}), nowMs: 1_000_000}
+	w := &world{t: t, machine: state.New(apply.Limits{}), nowMs: 1_000_000}
 	w.cleaner = &cleaner.Cleaner{Log: w, View: w.machine.View, NowMs: func() int64 { return w.nowMs }, Merge: w.merge,
 		Propose: func(_ context.Context, cmd []byte) error { w.apply(cmd); return nil }, KeysMax: keysMax,
 		Yield: func() {}, HasManyAborted: w.machine.HasManyAborted}
 	w.apply(state.Encode(&state.CreateTopic{Name: "prices", By: "test",
-		Spec: state.Spec{Compact: true, MinAge: minAgeMs * time.Millisecond,
+		Spec: protocol.TopicSpec{Compact: true, MinAge: minAgeMs * time.Millisecond,
 			TombstoneAge: tombstoneAgeMs * time.Millisecond}}))
 	return w
 }
 
-func (w *world) try(cmd []byte) (e state.Effects) {
+func (w *world) try(cmd []byte) (e apply.Effects) {
 	entry := state.AppendCommand(state.AppendEntryHeader(nil, w.nowMs), cmd)
 	if err := w.machine.Apply(w.machine.View().Applied()+1, entry, &e); err != nil {
 		w.t.Fatal(err)
@@ -62,26 +67,27 @@ func (w *world) try(cmd []byte) (e state.Effects) {
 	return e
 }
 
-func (w *world) apply(cmd []byte) state.Effects {
+func (w *world) apply(cmd []byte) apply.Effects {
 	e := w.try(cmd)
-	if e.Results[0].Status != state.StatusOK {
+	if e.Results[0].Status != apply.StatusOK {
 		w.t.Fatalf("%+v", e.Results[0])
 	}
 	return e
 }
 
-func (w *world) part() state.Partition {
+func (w *world) part() topicstate.Partition {
 	p, _ := w.machine.View().Partition(partitionID)
 	return p
 }
 
 func (w *world) publish(records ...batch.Record) {
-	b := state.PublishBatch{Partition: partitionID, Sequence: uint64(len(w.history)),
+	b := producerstate.PublishBatch{Partition: partitionID, Sequence: uint64(len(w.history)),
 		Info: batch.Info{Count: uint32(len(records))}}
 	for _, r := range records {
 		b.Records, w.history = batch.AppendRecord(b.Records, &r), append(w.history, published{Record: r, timeMs: w.nowMs})
 	}
-	e := w.apply(state.AppendPublish(nil, &state.Publish{Principal: "test", Batches: []state.PublishBatch{b}}))
+	e := w.apply(state.AppendPublish(nil, &producerstate.Publish{Principal: "test",
+		Batches: []producerstate.PublishBatch{b}}))
 	w.active = append(w.active, e.Appends[0].Raw...)
 }
 
@@ -102,7 +108,7 @@ func (w *world) step(afterMs int64) {
 
 func (w *world) mergeCommand(segment uint64, list plan.Removals, tombstones bool) []byte {
 	layout := w.machine.View().Layout()
-	return state.Encode(&state.Merge{Inputs: layout.Segments[segment-1 : segment], Checkpoint: true,
+	return state.Encode(&segmentstate.Merge{Inputs: layout.Segments[segment-1 : segment], Checkpoint: true,
 		Output: plan.ID{First: segment, Last: segment, Generation: layout.Generation + 1}, Removals: list,
 		Tombstones: tombstones})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
@@ -39,7 +40,7 @@ type Guard struct {
 	NowMs  func() int64 // log time
 	Logger *slog.Logger
 
-	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	Propose func(ctx context.Context, cmd []byte) (apply.Result, uint64, error)
 
 	firstUpload atomic.Pointer[time.Time] // when this process first uploaded entries
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
 )
 
@@ -21,7 +22,7 @@ type marker struct {
 	index      uint64 // the last entry that its writer had applied
 	intervalMs uint32 // the time until its writer's next marker
 	random     uint32
-	writer     state.WriterID
+	writer     tierstate.WriterID
 }
 
 func (n marker) name(cluster string) string {

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 )
 
 // historyEntries is how far apart two nodes may be to be compared entry by entry.
@@ -13,7 +14,7 @@ const historyEntries = 1 << 16
 // point is the chain after an entry.
 type point struct {
 	index uint64
-	chain state.Chain
+	chain timeline.Chain
 }
 
 // History has the chain after each of the last entries. The zero value is empty. Its methods may be used by many

@@ -13,6 +13,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -41,7 +42,7 @@ type Options struct {
 	// ClockOf asks another node for its wall clock; nil on a single node.
 	ClockOf func(ctx context.Context, node raft.ServerAddress) (time.Time, error)
 
-	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	Propose func(ctx context.Context, cmd []byte) (apply.Result, uint64, error)
 	Logger  *slog.Logger
 }
 

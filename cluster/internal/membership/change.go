@@ -18,6 +18,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -241,15 +243,15 @@ func (c *Changer) join(ctx context.Context, request *protocol.MemberChange) (uin
 
 	next.Node = request.Node
 	next.Peer = request.Address
-	cmd := state.Encode(&state.SetMember{Member: next})
+	cmd := state.Encode(&memberstate.SetMember{Member: next})
 	if request.Action == protocol.ActionStandby {
 		if err := c.prepareStandby(ctx, request); err != nil {
 			return 0, err
 		}
-		cmd = state.Encode(&state.SetStandby{Node: request.Node, Peer: request.Address})
+		cmd = state.Encode(&memberstate.SetStandby{Node: request.Node, Peer: request.Address})
 	} else if next.Removed {
 		// A removed name comes back as a new member, and its old disk stays retired.
-		cmd = state.Encode(&state.ReplaceMember{Node: request.Node, Peer: request.Address, By: request.By})
+		cmd = state.Encode(&memberstate.ReplaceMember{Node: request.Node, Peer: request.Address, By: request.By})
 	}
 
 	index, err := c.propose(ctx, cmd)
@@ -310,9 +312,9 @@ func (c *Changer) propose(ctx context.Context, cmd []byte) (uint64, error) {
 	switch {
 	case err != nil:
 		return 0, err
-	case r.Status == state.StatusLimit:
+	case r.Status == apply.StatusLimit:
 		return 0, refusal(protocol.CodeLimit, "%s", r.Text)
-	case r.Status == state.StatusInvalid:
+	case r.Status == apply.StatusInvalid:
 		return 0, refusal(protocol.CodeInvalid, "%s", r.Text)
 	case !r.Status.Done():
 		return 0, refusal(protocol.CodeConflict, "%s", r.Text)
@@ -349,7 +351,7 @@ func (c *Changer) remove(ctx context.Context, request *protocol.MemberChange) (u
 		return 0, propose.RejectedBy(propose.ErrNotLeader)
 	}
 
-	index, err := c.propose(ctx, state.Encode(&state.RemoveMember{Node: request.Node, By: request.By}))
+	index, err := c.propose(ctx, state.Encode(&memberstate.RemoveMember{Node: request.Node, By: request.By}))
 	if err != nil {
 		return 0, err
 	}

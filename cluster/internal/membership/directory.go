@@ -14,7 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -29,21 +29,21 @@ type Directory struct {
 	options  Options // Control is nil, because the directory is built before the links
 	join     *JoinList
 	promises *transport.Promises
-	self     state.Member  // this node's own description
-	changed  chan struct{} // cap 1: a node has said something new
+	self     memberstate.Member // this node's own description
+	changed  chan struct{}      // cap 1: a node has said something new
 
 	mu         sync.Mutex
-	hellos     map[string]state.Member // Guarded by mu. The hellos of other nodes, by ID; without addresses.
-	discovered reportedMembers         // Guarded by mu.
-	lost       map[string]bool         // Guarded by mu. The nodes that last connected with a new, empty disk.
+	hellos     map[string]memberstate.Member // Guarded by mu. The hellos of other nodes, by ID; without addresses.
+	discovered reportedMembers               // Guarded by mu.
+	lost       map[string]bool               // Guarded by mu. The nodes that last connected with a new, empty disk.
 
 	versions map[string]format.ClusterVersion // Guarded by mu. The highest version that each node supports.
 }
 
 // NewDirectory makes a directory. self describes this node.
-func NewDirectory(o Options, join *JoinList, promises *transport.Promises, self state.Member) *Directory {
+func NewDirectory(o Options, join *JoinList, promises *transport.Promises, self memberstate.Member) *Directory {
 	return &Directory{options: o, join: join, promises: promises, self: self, changed: make(chan struct{}, 1),
-		hellos: map[string]state.Member{}, lost: map[string]bool{}, versions: map[string]format.ClusterVersion{}}
+		hellos: map[string]memberstate.Member{}, lost: map[string]bool{}, versions: map[string]format.ClusterVersion{}}
 }
 
 // CheckHello returns an error if a node may not have a link to this one (docs/internals/identity.md, rule 5).
@@ -165,9 +165,9 @@ func (d *Directory) Advice() string {
 
 // recordHello stores a node's description of itself.
 func (d *Directory) recordHello(h *protocol.PeerHello) {
-	m := state.Member{Node: h.From, Disk: h.Disk, Client: h.Client, Software: h.Software}
+	m := memberstate.Member{Node: h.From, Disk: h.Disk, Client: h.Client, Software: h.Software}
 	if len(h.EncryptionKey) == len(m.EncryptionKey) {
-		m.EncryptionKey = state.EncryptionKey(h.EncryptionKey)
+		m.EncryptionKey = memberstate.EncryptionKey(h.EncryptionKey)
 	}
 
 	d.mu.Lock()
@@ -183,7 +183,7 @@ func (d *Directory) recordHello(h *protocol.PeerHello) {
 }
 
 // latest returns the latest description that a node, or this one, gave of itself.
-func (d *Directory) latest(node string) (state.Member, bool) {
+func (d *Directory) latest(node string) (memberstate.Member, bool) {
 	if node == d.self.Node {
 		return d.self, true
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -208,7 +209,7 @@ func allMembers(servers []raft.Server, view *state.View) (list []protocol.Member
 
 // isLeaving says whether a server is to leave raft's configuration: the state has removed or replaced it. The state of
 // a node that has just started may still have the tombstone of an earlier disk.
-func isLeaving(m *state.Member, s raft.Server) bool {
+func isLeaving(m *memberstate.Member, s raft.Server) bool {
 	disk := raftnode.Disk(s.Address)
 	return m.Retired(disk) || m.Removed && (disk == "" || m.Disk == "")
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 )
 
 // Registrar writes the nodes' descriptions of themselves into the replicated state, while this node leads.
@@ -57,7 +58,7 @@ func (r *Registrar) registerAll(ctx context.Context) (err error) {
 
 // register proposes the parts of a node's description that differ from the replicated state. It ignores a node that was
 // removed, or whose disk was replaced.
-func (r *Registrar) register(ctx context.Context, next state.Member) error {
+func (r *Registrar) register(ctx context.Context, next memberstate.Member) error {
 	old, _ := r.options.View().Member(next.Node)
 	if old.Removed || old.Retired(next.Disk) {
 		return nil
@@ -76,11 +77,11 @@ func (r *Registrar) register(ctx context.Context, next state.Member) error {
 
 	var cmds [][]byte
 	if next != old {
-		cmds = append(cmds, state.Encode(&state.SetMember{Member: next}))
+		cmds = append(cmds, state.Encode(&memberstate.SetMember{Member: next}))
 	}
 
-	if key != (state.EncryptionKey{}) && key != old.EncryptionKey {
-		cmds = append(cmds, state.Encode(&state.SetEncryptionKey{Node: next.Node, Key: key}))
+	if key != (memberstate.EncryptionKey{}) && key != old.EncryptionKey {
+		cmds = append(cmds, state.Encode(&memberstate.SetEncryptionKey{Node: next.Node, Key: key}))
 	}
 
 	for _, cmd := range cmds {

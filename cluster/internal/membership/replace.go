@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -43,7 +44,7 @@ func (c *Changer) replace(ctx context.Context, node, by string) (uint64, error) 
 	}
 
 	index, err := c.propose(ctx,
-		state.Encode(&state.ReplaceMember{Node: node, Old: m.Disk, Disk: other.Disk, Peer: m.Peer, By: by}))
+		state.Encode(&memberstate.ReplaceMember{Node: node, Old: m.Disk, Disk: other.Disk, Peer: m.Peer, By: by}))
 	if err == nil {
 		c.options.Logger.Warn("a lost disk is replaced; that node now copies the data, and votes once it has caught up",
 			"member", node, "old_disk", m.Disk, "disk", other.Disk)
@@ -148,7 +149,8 @@ func (c *Changer) OnNonMember(ctx context.Context, from *protocol.PeerHello,
 func wasRemovedByAdmin(view *state.View, node string) bool {
 	member, _ := view.Member(node)
 	lostIn := func(a *state.Ancestor) bool {
-		return a.TimeMs == member.AtMs && slices.ContainsFunc(a.Members, func(m state.Member) bool { return m.Node == node })
+		return a.TimeMs == member.AtMs && slices.ContainsFunc(a.Members,
+			func(m memberstate.Member) bool { return m.Node == node })
 	}
 	return member.Removed && !slices.ContainsFunc(view.Ancestors(), lostIn)
 }

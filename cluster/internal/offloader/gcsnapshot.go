@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -63,7 +65,7 @@ func (t *term) gcSnapshotStep(ctx context.Context) error {
 	}
 
 	some := t.erasing[:min(len(t.erasing), erasesPerUpload*t.Uploads)]
-	_, err = t.change(ctx, some, func(w *tier.Writer, p *state.Partition) (*state.TierChange, error) {
+	_, err = t.change(ctx, some, func(w *tier.Writer, p *topicstate.Partition) (*tierstate.TierChange, error) {
 		if p.Tier == nil {
 			return nil, nil
 		}
@@ -99,7 +101,7 @@ func (t *term) addGCSnapshot(ctx context.Context) error {
 	}
 
 	s := w.View.Tiering()
-	_, err = t.propose(ctx, state.Encode(&state.ChangeGCSnapshots{ID: s.ID, Add: snapshot,
+	_, err = t.propose(ctx, state.Encode(&tierstate.ChangeGCSnapshots{ID: s.ID, Add: snapshot,
 		Forget: leastUseful(s.GCSnapshots)}))
 	return err
 }
@@ -107,8 +109,8 @@ func (t *term) addGCSnapshot(ctx context.Context) error {
 // leastUseful returns the index of the GC snapshot to forget if the state has no room for another one, and otherwise
 // nil. The garbage of a forgotten snapshot waits for the next one, so it picks the snapshot whose neighbours are
 // closest.
-func leastUseful(snapshots []state.GCSnapshot) []uint64 {
-	if len(snapshots) < state.GCSnapshotsMax {
+func leastUseful(snapshots []tierstate.GCSnapshot) []uint64 {
+	if len(snapshots) < tierstate.GCSnapshotsMax {
 		return nil
 	}
 

@@ -13,6 +13,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/cloneguard"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/background"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
@@ -45,7 +48,7 @@ type Options struct {
 	Log     *tier.Log // must have a bucket
 	View    func() *state.View
 	NowMs   func() int64 // log time
-	Propose func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	Propose func(ctx context.Context, cmd []byte) (apply.Result, uint64, error)
 	Logger  *slog.Logger
 
 	Keep        time.Duration // how far back the archive can restore
@@ -205,7 +208,7 @@ func (t *term) offload(ctx context.Context, r round) (int, error) {
 		return 0, err
 	}
 
-	return t.change(ctx, r.partitions(), func(w *tier.Writer, p *state.Partition) (*state.TierChange, error) {
+	return t.change(ctx, r.partitions(), func(w *tier.Writer, p *topicstate.Partition) (*tierstate.TierChange, error) {
 		// The records may have been trimmed since the round was planned.
 		if r.ends[p.ID] <= p.Local() {
 			return nil, nil
@@ -248,7 +251,7 @@ func (t *term) slowPublishers(ctx context.Context) {
 
 		t.limitedAt = now
 		view := t.View()
-		view.StoredTopics(func(topic *state.Topic) bool {
+		view.StoredTopics(func(topic *topicstate.Topic) bool {
 			if topic.Spec.Tiered {
 				scheduler.Limit(string(view.FinalName(topic)), rate)
 			}
@@ -272,10 +275,10 @@ func (o *Offloader) writer() *tier.Writer {
 // succeed. They are committed together, so that whole segments become empty at once and are deleted instead of merged.
 // It returns the number of changes that the state machine has applied.
 func (t *term) change(ctx context.Context, ids []topic.PartitionID,
-	prepare func(*tier.Writer, *state.Partition) (*state.TierChange, error)) (applied int, err error) {
+	prepare func(*tier.Writer, *topicstate.Partition) (*tierstate.TierChange, error)) (applied int, err error) {
 	w := t.writer()
 	var mu sync.Mutex
-	var changes []state.TierChange
+	var changes []tierstate.TierChange
 	prepareErr := forEachParallel(ctx, t.Uploads, slices.Values(ids), func(id topic.PartitionID) error {
 		p, exists := w.View.Partition(id)
 		if !exists {
@@ -308,9 +311,9 @@ func (t *term) change(ctx context.Context, ids []topic.PartitionID,
 		err = t.confirm(ctx, newObjects(changes))
 	}
 
-	for some := range slices.Chunk(changes, state.TierChangesMax) {
+	for some := range slices.Chunk(changes, tierstate.TierChangesMax) {
 		if err == nil {
-			var r state.Result
+			var r apply.Result
 			r, err = t.propose(ctx, state.Encode(&state.ChangeTiers{ID: w.View.Tiering().ID, At: w.View.Applied(),
 				Changes: some}))
 			applied += int(r.Count)
@@ -321,7 +324,7 @@ func (t *term) change(ctx context.Context, ids []topic.PartitionID,
 }
 
 // newObjects returns the names of the objects that changes add.
-func newObjects(changes []state.TierChange) (names []string) {
+func newObjects(changes []tierstate.TierChange) (names []string) {
 	for _, c := range changes {
 		for _, link := range c.Objects {
 			names = append(names, tier.Name(c.Partition, link.Table.TierObject))
@@ -332,7 +335,7 @@ func newObjects(changes []state.TierChange) (names []string) {
 }
 
 // propose commits a command. A refusal by the state machine is an error, too.
-func (o *Offloader) propose(ctx context.Context, cmd []byte) (r state.Result, _ error) {
+func (o *Offloader) propose(ctx context.Context, cmd []byte) (r apply.Result, _ error) {
 	err := failpoint.Step("tier.propose", func() (err error) {
 		if err = context.Cause(ctx); err == nil {
 			r, _, err = o.Propose(ctx, cmd)

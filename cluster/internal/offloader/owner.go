@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
@@ -148,7 +149,7 @@ func (o *Offloader) claim(ctx context.Context, view *state.View, a *state.Ancest
 		successor, tier.SuccessorPrefix(a.Cluster)), nil
 }
 
-func claimName(cluster string, epoch state.Epoch) string {
+func claimName(cluster string, epoch timeline.Epoch) string {
 	return fmt.Sprintf("%s%010d", tier.SuccessorPrefix(cluster), epoch)
 }
 
@@ -163,7 +164,7 @@ func (o *Offloader) putClaim(ctx context.Context, name, text string) error {
 
 // successor returns the cluster with the newest claim to a cluster's objects, or "" if there is no claim. It also
 // returns the epoch that the claim replaces.
-func (o *Offloader) successor(ctx context.Context, cluster string) (successor string, _ state.Epoch, _ error) {
+func (o *Offloader) successor(ctx context.Context, cluster string) (successor string, _ timeline.Epoch, _ error) {
 	prefix := tier.SuccessorPrefix(cluster)
 
 	// The names sort by epoch, so the last one is the newest.
@@ -186,7 +187,7 @@ func (o *Offloader) successor(ctx context.Context, cluster string) (successor st
 	}
 
 	successor, err = o.readText(ctx, name, 256)
-	return successor, state.Epoch(epoch), err
+	return successor, timeline.Epoch(epoch), err
 }
 
 // oldestBase returns the raft index of the oldest base in the archive of a cluster, or 0.

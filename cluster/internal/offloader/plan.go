@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -54,7 +55,7 @@ func (t *term) plan() (round, error) {
 	// Collect the partitions of tiered topics. Records from the first open transaction on cannot move.
 	candidates := map[topic.PartitionID]*candidate{}
 	sealedBytes := uint64(0)
-	view.StoredTopics(func(topic *state.Topic) bool {
+	view.StoredTopics(func(topic *topicstate.Topic) bool {
 		for i := 0; i < len(topic.Partitions) && topic.Spec.Tiered; i++ {
 			p, _ := view.Partition(topic.Partitions[i])
 			candidates[p.ID] = &candidate{local: p.Local(), limit: view.Stable(p.ID), age: topic.Spec.LocalAge}

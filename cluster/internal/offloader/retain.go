@@ -4,7 +4,8 @@ import (
 	"context"
 	"math"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -37,7 +38,7 @@ func (t *term) retain(ctx context.Context) error {
 		}
 	}
 
-	_, err := t.change(ctx, due, func(w *tier.Writer, p *state.Partition) (*state.TierChange, error) {
+	_, err := t.change(ctx, due, func(w *tier.Writer, p *topicstate.Partition) (*tierstate.TierChange, error) {
 		// This is a newer view, in which the tier may be gone.
 		if p.Tier == nil {
 			return nil, nil
@@ -49,7 +50,8 @@ func (t *term) retain(ctx context.Context) error {
 
 // applyRetention returns the change that deletes the tiered records beyond the topic's limits, and updates the size of
 // the tier. It returns nil if nothing would change.
-func (t *term) applyRetention(ctx context.Context, w *tier.Writer, p state.Partition) (c *state.TierChange, err error) {
+func (t *term) applyRetention(ctx context.Context, w *tier.Writer, p topicstate.Partition) (c *tierstate.TierChange,
+	err error) {
 	spec := &w.View.TopicByIncarnation(p.Incarnation).Spec
 	keep := uint64(math.MaxUint64)
 	c = tier.ChangeOf(&p)

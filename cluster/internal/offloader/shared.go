@@ -7,8 +7,10 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // Offloading to a bucket that only the leader sees would turn three copies of a record into one. Equal settings do not
@@ -84,7 +86,7 @@ func (o *Offloader) probe(ctx context.Context) (name string, _ error) {
 }
 
 // ConfirmLoss is tier.Store.ConfirmLoss, on a node that has the same bucket as a majority. Any node may call it.
-func (o *Offloader) ConfirmLoss(ctx context.Context, p *state.Partition, lost state.OffsetRange) error {
+func (o *Offloader) ConfirmLoss(ctx context.Context, p *topicstate.Partition, lost topic.OffsetRange) error {
 	if _, err := o.probe(ctx); err != nil {
 		return err
 	}

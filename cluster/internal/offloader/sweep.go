@@ -15,6 +15,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/cloneguard"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -121,11 +123,11 @@ type sweep struct {
 	*Offloader
 	view       *state.View // taken before the listing, so the listing must have every object that it names
 	own        ownership
-	snapshot   *state.GCSnapshot // the newest one that is older than any restorable state; if nil, nothing is deleted
-	atSnapshot []state.Partition // the partitions in snapshot
-	chance     float64           // the probability that an object is read and verified
+	snapshot   *tierstate.GCSnapshot  // the newest one that is older than any restorable state; if nil, nothing is deleted
+	atSnapshot []topicstate.Partition // the partitions in snapshot
+	chance     float64                // the probability that an object is read and verified
 
-	abandoned map[state.TierObject]bool // objects of a copy of this cluster that has been gone for long enough
+	abandoned map[tierstate.TierObject]bool // objects of a copy of this cluster that has been gone for long enough
 	metLoss   atomic.Bool
 	stopped   atomic.Bool
 }
@@ -138,7 +140,7 @@ func (o *Offloader) sweep(ctx context.Context, own ownership, stopped error) (er
 
 	// Sweeps that are more frequent than daily each read a smaller sample.
 	s.chance = scrubBytes * float64(o.gcSnapshotEvery()) / float64(gcSnapshotEveryMax) / float64(bytes)
-	done := &state.ChangeGCSnapshots{ID: s.view.Tiering().ID, Swept: s.view.Tiering().LastGCSnapshot().Index}
+	done := &tierstate.ChangeGCSnapshots{ID: s.view.Tiering().ID, Swept: s.view.Tiering().LastGCSnapshot().Index}
 
 	// Whatever keeps the sweep from deleting, it still checks and locks.
 	if stopped == nil {
@@ -178,7 +180,7 @@ func (s *sweep) inspect(ctx context.Context) error {
 		return err
 	}
 
-	s.abandoned = map[state.TierObject]bool{}
+	s.abandoned = map[tierstate.TierObject]bool{}
 	for stored, err := range s.Log.Store.Bucket.List(ctx, tier.Prefix(s.view.ClusterID()), "") {
 		if err != nil {
 			return err
@@ -201,13 +203,13 @@ func (s *sweep) inspect(ctx context.Context) error {
 }
 
 // isOwn reports whether this cluster, and not a copy of it, has written an object that lies under its ID.
-func (s *sweep) isOwn(o state.TierObject) bool {
+func (s *sweep) isOwn(o tierstate.TierObject) bool {
 	view := s.View() // not s.view, because offloading continues during the sweep
 	return o.At <= view.Applied() && view.Writers().Explains(o.Writer, o.At)
 }
 
 // isTooNew reports whether an object must stay, even if neither the GC snapshot nor the state leads to it.
-func (s *sweep) isTooNew(o state.TierObject) bool {
+func (s *sweep) isTooNew(o tierstate.TierObject) bool {
 	switch {
 	case o.Cluster != s.view.ClusterID():
 		return false // this cluster never adds an object of an ancestor to its state
@@ -253,7 +255,7 @@ func (s *sweep) loadGCSnapshot(ctx context.Context) (spent []uint64, _ error) {
 // partitionObjects has the sizes of a partition's objects in the bucket.
 type partitionObjects struct {
 	id    topic.PartitionID
-	sizes map[state.TierObject]int64
+	sizes map[tierstate.TierObject]int64
 }
 
 // listing yields the objects of each partition, ordered by ID. After an error it sets *failed and ends.
@@ -280,7 +282,7 @@ func (s *sweep) listing(ctx context.Context, failed *error) iter.Seq[partitionOb
 
 		for *failed == nil {
 			// The next partition is the lowest ID in any of the sources.
-			objects := partitionObjects{noPartition, map[state.TierObject]int64{}}
+			objects := partitionObjects{noPartition, map[tierstate.TierObject]int64{}}
 			if len(tiered) > 0 {
 				objects.id = tiered[0]
 			}
@@ -314,7 +316,7 @@ type folderCursor struct {
 	next func() (bucket.Object, error, bool)
 
 	id     topic.PartitionID // the partition of the current object; noPartition at the end
-	object state.TierObject
+	object tierstate.TierObject
 	size   int64
 }
 
@@ -340,7 +342,7 @@ func (f *folderCursor) advance() error {
 // open loss (a missing or damaged object whose records were not given up), because a missing object may have the only
 // links to others, which would then look like garbage.
 func (s *sweep) partition(ctx context.Context, objects partitionObjects) error {
-	needed := map[state.TierObject]bool{}
+	needed := map[tierstate.TierObject]bool{}
 
 	// The GC snapshots are stored under partition 0.
 	if objects.id == 0 {
@@ -367,14 +369,15 @@ func (s *sweep) partition(ctx context.Context, objects partitionObjects) error {
 	}
 
 	// Reduce the listing to garbage. First take out the objects that are in use, too new, or not this cluster's to delete.
-	maps.DeleteFunc(objects.sizes, func(o state.TierObject, _ int64) bool {
+	maps.DeleteFunc(objects.sizes, func(o tierstate.TierObject, _ int64) bool {
 		return needed[o] || s.isTooNew(o) || !slices.Contains(s.own.deletable, o.Cluster)
 	})
 
 	// Then take out the objects that were in use at the GC snapshot, because a restore may need them.
-	i, wasTiered := slices.BinarySearchFunc(s.atSnapshot, objects.id, func(p state.Partition, id topic.PartitionID) int {
-		return cmp.Compare(p.ID, id)
-	})
+	i, wasTiered := slices.BinarySearchFunc(s.atSnapshot, objects.id,
+		func(p topicstate.Partition, id topic.PartitionID) int {
+			return cmp.Compare(p.ID, id)
+		})
 	if wasTiered && len(objects.sizes) > 0 {
 		if err := s.Log.Store.Objects(ctx, &s.atSnapshot[i], needed); errors.Is(err, storage.ErrCorrupt) {
 			// An unfinished sweep with a later snapshot may have deleted some of these. The next one handles the rest.
@@ -382,7 +385,7 @@ func (s *sweep) partition(ctx context.Context, objects partitionObjects) error {
 		} else if err != nil {
 			return err
 		}
-		maps.DeleteFunc(objects.sizes, func(o state.TierObject, _ int64) bool { return needed[o] })
+		maps.DeleteFunc(objects.sizes, func(o tierstate.TierObject, _ int64) bool { return needed[o] })
 	}
 
 	for some := range slices.Chunk(slices.Collect(maps.Keys(objects.sizes)), deletesPerCheck) {
@@ -395,11 +398,11 @@ func (s *sweep) partition(ctx context.Context, objects partitionObjects) error {
 
 // check finds the objects that a partition needs. It compares them with the listing, extends their locks, and reads a
 // few of them.
-func (s *sweep) check(ctx context.Context, p *state.Partition, objects partitionObjects,
-	needed map[state.TierObject]bool) (hasLoss bool, _ error) {
+func (s *sweep) check(ctx context.Context, p *topicstate.Partition, objects partitionObjects,
+	needed map[tierstate.TierObject]bool) (hasLoss bool, _ error) {
 	task := s.Log.Scheduler().Task(nil)
 	hasLoss, err := s.Log.Losses.Check(ctx, p, tier.CheckOptions{Sizes: objects.sizes, Listed: s.ancestorsAndSelf(),
-		Needed: needed, Reads: s.sample, Done: func(state.OffsetRange, uint64, bool) { task.Yield() }})
+		Needed: needed, Reads: s.sample, Done: func(topic.OffsetRange, uint64, bool) { task.Yield() }})
 
 	// A missing object may hide others, whose locks must not run out while it is away.
 	all := hasLoss || err != nil
@@ -425,16 +428,16 @@ func (s *sweep) extendLocks(ctx context.Context, names ...string) error {
 }
 
 // sample is the tier.CheckOptions.Reads that selects whole objects at random.
-func (s *sweep) sample(object state.OffsetRange) state.OffsetRange {
+func (s *sweep) sample(object topic.OffsetRange) topic.OffsetRange {
 	if rand.Float64() < s.chance {
 		return object
 	}
 
-	return state.OffsetRange{}
+	return topic.OffsetRange{}
 }
 
 // delete deletes objects, if the cluster still owns them. Locked ones wait for a later sweep.
-func (s *sweep) delete(ctx context.Context, id topic.PartitionID, objects []state.TierObject) error {
+func (s *sweep) delete(ctx context.Context, id topic.PartitionID, objects []tierstate.TierObject) error {
 	if s.Guard.Problem() != nil { // The guard goes on looking during a long sweep.
 		s.stopped.Store(true)
 		return nil // The other partitions still need their checks and locks.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -26,7 +27,7 @@ var forwardCodes = []struct {
 }
 
 // EncodeAnswer encodes the answer to a command for the node that forwarded it.
-func EncodeAnswer(r *state.Result, index uint64, err error) protocol.ForwardResult {
+func EncodeAnswer(r *apply.Result, index uint64, err error) protocol.ForwardResult {
 	if err == nil {
 		return protocol.ForwardResult{Index: index, Result: state.AppendResult(nil, r)}
 	}
@@ -57,7 +58,7 @@ func reason(err error) string {
 
 // DecodeAnswer is the reverse of EncodeAnswer, on the node that forwarded the command to leader. err is the error of
 // the command; decodeErr says that the answer itself is invalid.
-func DecodeAnswer(leader string, a *protocol.ForwardResult) (r state.Result, err, decodeErr error) {
+func DecodeAnswer(leader string, a *protocol.ForwardResult) (r apply.Result, err, decodeErr error) {
 	switch a.Outcome {
 	case protocol.OutcomeNone:
 		r, decodeErr = state.DecodeResult(a.Result)

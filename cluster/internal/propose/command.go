@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/leader"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
@@ -25,7 +25,7 @@ func (v AuthVersion) OlderThan(now AuthVersion) bool {
 // Done gets the answer to a command, exactly once, in log order: the result and the index of its entry, or an
 // *OutcomeError. It must not block. With ErrStaleAuth the index is the entry that must be applied before the request is
 // decided again.
-type Done func(r state.Result, index uint64, err error)
+type Done func(r apply.Result, index uint64, err error)
 
 // Recheck authorizes a request again under the policy and revocation list that are now in force on this node, and
 // returns their versions. It must not block. Any goroutine may call it until the command is answered.
@@ -33,7 +33,7 @@ type Recheck func() (_ AuthVersion, allowed bool)
 
 // Reply is the answer to one command: the arguments of Done.
 type Reply struct {
-	Result state.Result
+	Result apply.Result
 	Index  uint64
 	Err    error
 }
@@ -77,13 +77,13 @@ func (c *command) renew(ctx context.Context) {
 func (c *command) size() int { return len(c.data) + commandOverhead }
 
 // AwaitReply starts a call and waits for its answer. If ctx ends first the outcome is unknown.
-func AwaitReply(ctx context.Context, call func(Done)) (state.Result, uint64, error) {
+func AwaitReply(ctx context.Context, call func(Done)) (apply.Result, uint64, error) {
 	answered := make(chan Reply, 1)
-	call(func(r state.Result, index uint64, err error) { answered <- Reply{r, index, err} })
+	call(func(r apply.Result, index uint64, err error) { answered <- Reply{r, index, err} })
 	select {
 	case a := <-answered:
 		return a.Result, a.Index, a.Err
 	case <-ctx.Done():
-		return state.Result{}, 0, UnknownAfter(context.Cause(ctx))
+		return apply.Result{}, 0, UnknownAfter(context.Cause(ctx))
 	}
 }

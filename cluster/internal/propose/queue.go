@@ -9,7 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -80,17 +80,17 @@ func (q *Queue) Submit(auth AuthVersion, cmd []byte, done Done) {
 func (q *Queue) SubmitRechecked(auth AuthVersion, recheck Recheck, fence *leader.Fence, cmd []byte, done Done) {
 	c := command{data: cmd, done: done, anyLeader: true, auth: auth, recheck: recheck, fence: fence}
 	if len(cmd) > protocol.ForwardCommandBytesMax {
-		done(state.Result{}, 0, RejectedBy(fmt.Errorf("%w: it has %d bytes, at most %d can be forwarded", ErrRefused,
+		done(apply.Result{}, 0, RejectedBy(fmt.Errorf("%w: it has %d bytes, at most %d can be forwarded", ErrRefused,
 			len(cmd), protocol.ForwardCommandBytesMax)))
 	} else if err := q.add(c); err != nil {
-		done(state.Result{}, 0, RejectedBy(err))
+		done(apply.Result{}, 0, RejectedBy(err))
 	}
 }
 
 // Propose queues a command that this node has decided on as leader. It is never forwarded.
 func (q *Queue) Propose(cmd []byte, done Done) {
 	if err := q.add(command{data: cmd, done: done}); err != nil {
-		done(state.Result{}, 0, RejectedBy(err))
+		done(apply.Result{}, 0, RejectedBy(err))
 	}
 }
 
@@ -212,7 +212,7 @@ func (q *Queue) reject(why error, which func(*command) bool) {
 		if c.anyLeader {
 			q.options.Metrics.rejected.Inc()
 		}
-		c.done(state.Result{}, 0, RejectedBy(why))
+		c.done(apply.Result{}, 0, RejectedBy(why))
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/peer"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
@@ -113,7 +114,7 @@ func (l *followerLink) onForward(id uint64, m protocol.Message) error {
 			l.reply(b, i, Reply{Index: index, Err: RejectedBy(err)})
 			continue
 		}
-		s.Propose(cmd, func(r state.Result, index uint64, err error) { l.reply(b, i, Reply{r, index, err}) })
+		s.Propose(cmd, func(r apply.Result, index uint64, err error) { l.reply(b, i, Reply{r, index, err}) })
 	}
 
 	return nil

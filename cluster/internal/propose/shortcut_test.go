@@ -10,6 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/propose"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
 )
 
 // TestSubmitterAppendsPublishThatIsAlone holds each Append, and looks whether Submit has returned meanwhile.
@@ -33,14 +35,14 @@ func TestSubmitterAppendsPublishThatIsAlone(t *testing.T) {
 		defer stop()
 		defer close(proceed)
 		running.Go(func() { q.Run(ctx) })
-		publish := state.AppendPublish(nil, &state.Publish{})
+		publish := state.AppendPublish(nil, &producerstate.Publish{})
 		submit := func(what string, auth propose.AuthVersion, cmd []byte, wantItself bool) {
 			t.Helper()
 			var returned atomic.Bool
 			synctest.Wait()
 			running.Go(func() {
 				q.SubmitRechecked(auth, func() (propose.AuthVersion, bool) { return now, true }, nil, cmd,
-					func(_ state.Result, _ uint64, err error) {
+					func(_ apply.Result, _ uint64, err error) {
 						if err == nil {
 							answers.Add(1)
 						}

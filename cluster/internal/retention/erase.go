@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/segmentstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/keyring"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -47,7 +49,7 @@ type Eraser struct {
 	sinceMs int64  // Guarded by mu. Time of the oldest deletion in the rounds after it.
 	problem error  // Guarded by mu. Why the round of this leader does not end.
 
-	erasedJobs map[state.GroupID]ErasedJobs // Guarded by mu. It is replaced, and never changed.
+	erasedJobs map[topic.GroupID]ErasedJobs // Guarded by mu. It is replaced, and never changed.
 
 	runningJobs RunningJobs // Guarded by mu. It is nil until SetRunningJobs.
 }
@@ -218,7 +220,7 @@ func (e *Eraser) Lead(ctx context.Context) {
 }
 
 // isDue reports whether half of the allowed time has passed, both since a deletion and since the last round began.
-func (e *Eraser) isDue(last *state.Erasure) bool {
+func (e *Eraser) isDue(last *segmentstate.Erasure) bool {
 	sinceRoundMs := e.Retention.Clock.NowMs() - last.AtMs
 	return e.Within > 0 && e.ageOf(last.DeletedMs) >= e.Within/2 && sinceRoundMs >= e.Within.Milliseconds()/2
 }
@@ -234,7 +236,7 @@ func (e *Eraser) setProblem(err error) {
 
 // erase carries out the leader's part of a round: it rewrites every segment that holds unreadable records, and then
 // proposes the end of the round. It can be repeated, so a new leader continues the round.
-func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
+func (e *Eraser) erase(ctx context.Context, round *segmentstate.Erasure) error {
 	log := e.Retention.Log
 	view := e.Retention.View
 
@@ -281,5 +283,5 @@ func (e *Eraser) erase(ctx context.Context, round *state.Erasure) error {
 	if err := errors.Join(append(errs, ctx.Err())...); err != nil {
 		return err
 	}
-	return e.Cleaning.propose(ctx, state.Encode(&state.EndErase{Index: round.Index}))
+	return e.Cleaning.propose(ctx, state.Encode(&segmentstate.EndErase{Index: round.Index}))
 }

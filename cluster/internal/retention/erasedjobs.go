@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/segmentstate"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -19,7 +19,7 @@ type ErasedJobs struct {
 }
 
 // ErasedJobs returns the counts by group. The caller must not change the map.
-func (e *Eraser) ErasedJobs() map[state.GroupID]ErasedJobs {
+func (e *Eraser) ErasedJobs() map[topic.GroupID]ErasedJobs {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.erasedJobs
@@ -27,7 +27,7 @@ func (e *Eraser) ErasedJobs() map[state.GroupID]ErasedJobs {
 
 // reportJobs logs and counts the started jobs that a round is about to erase. The state does not record that loss, and
 // a group would notice it only when the job is due, which can take a year.
-func (e *Eraser) reportJobs(ctx context.Context, round *state.Erasure) {
+func (e *Eraser) reportJobs(ctx context.Context, round *segmentstate.Erasure) {
 	firstExpiryMs := e.Retention.Log.FirstExpiryMs()
 	if e.reported == round.Index || firstExpiryMs == 0 || firstExpiryMs > round.AtMs {
 		return
@@ -36,19 +36,19 @@ func (e *Eraser) reportJobs(ctx context.Context, round *state.Erasure) {
 
 	started := e.startedJobs()
 	view := e.Retention.View()
-	counts := map[state.GroupID]uint64{}
-	examples := map[state.GroupID]state.Position{}
+	counts := map[topic.GroupID]uint64{}
+	examples := map[topic.GroupID]topic.Position{}
 	for key, offsets := range started {
 		expired := e.expiredAmong(ctx, key.partition, offsets, round.AtMs)
 		if len(expired) > 0 {
 			counts[key.group] += uint64(len(expired))
-			examples[key.group] = state.Position{Partition: key.partition, Offset: expired[0]}
+			examples[key.group] = topic.Position{Partition: key.partition, Offset: expired[0]}
 		}
 	}
 
 	// The new map leaves out the groups that were removed.
 	before := e.ErasedJobs()
-	after := map[state.GroupID]ErasedJobs{}
+	after := map[topic.GroupID]ErasedJobs{}
 	for g := range view.Groups("") {
 		if jobs, ok := before[g.ID]; ok {
 			after[g.ID] = jobs
@@ -73,7 +73,7 @@ func (e *Eraser) reportJobs(ctx context.Context, round *state.Erasure) {
 }
 
 // RunningJobs returns, by group, the records that workers are running. The replicated state does not know them.
-type RunningJobs func() map[state.GroupID][]state.Position
+type RunningJobs func() map[topic.GroupID][]topic.Position
 
 // SetRunningJobs tells the eraser where to find the running jobs. Any goroutine may call it.
 func (e *Eraser) SetRunningJobs(running RunningJobs) {
@@ -84,7 +84,7 @@ func (e *Eraser) SetRunningJobs(running RunningJobs) {
 
 // groupPartition is one partition as one group consumes it.
 type groupPartition struct {
-	group     state.GroupID
+	group     topic.GroupID
 	partition topic.PartitionID
 }
 
@@ -95,7 +95,7 @@ func (e *Eraser) startedJobs() map[groupPartition][]topic.Offset {
 	e.mu.Unlock()
 
 	// The leases are read before the state, so that a job that fails in between is found in one of them.
-	var running map[state.GroupID][]state.Position
+	var running map[topic.GroupID][]topic.Position
 	if runningJobs != nil {
 		running = runningJobs()
 	}

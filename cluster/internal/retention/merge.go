@@ -10,6 +10,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/segmentstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
 	"github.com/waxwing-mq/waxwing/storage/plan"
@@ -112,7 +113,7 @@ func (m *Merger) propose(ctx context.Context, next planner) (*plan.Merge, error)
 		return nil, err
 	}
 
-	r, _, err := m.Propose(ctx, state.Encode((*state.Merge)(merge)))
+	r, _, err := m.Propose(ctx, state.Encode((*segmentstate.Merge)(merge)))
 	switch {
 	case err != nil || r.Status.Done():
 		return merge, err

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/backlog"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -43,8 +43,8 @@ type jobCount struct {
 
 // jobQuestion is all that a count depends on.
 type jobQuestion struct {
-	needs                *state.Needs
-	stored               state.OffsetRange
+	needs                *groupstate.Needs
+	stored               topic.OffsetRange
 	maxRecords, maxBytes uint64
 
 	// Below this, an offset may have no job, so only a read tells how many there are. It is 0 without maxRecords.
@@ -53,7 +53,7 @@ type jobQuestion struct {
 
 // jobPiece is the size of the jobs in a part of a needed range. It is a lower bound unless the jobs were read.
 type jobPiece struct {
-	state.OffsetRange
+	topic.OffsetRange
 	records, bytes uint64
 	wasRead        bool
 }
@@ -136,13 +136,13 @@ func (c *jobCount) measure(reader *backlog.Reader, last *jobCount) (err error) {
 }
 
 // readJobs returns the size of the first jobs in a range, as far as one read reaches.
-func readJobs(reader *backlog.Reader, r state.OffsetRange) (jobPiece, error) {
+func readJobs(reader *backlog.Reader, r topic.OffsetRange) (jobPiece, error) {
 	piece, err := reader.Measure(r)
 	return jobPiece{OffsetRange: piece.OffsetRange, records: piece.Records, bytes: piece.Bytes, wasRead: true}, err
 }
 
 // estimate returns a lower bound for the size of the jobs in a range, without reading them.
-func (c *jobCount) estimate(reader *backlog.Reader, r state.OffsetRange) (piece jobPiece, err error) {
+func (c *jobCount) estimate(reader *backlog.Reader, r topic.OffsetRange) (piece jobPiece, err error) {
 	piece.OffsetRange = r
 	piece.records = uint64(max(r.End-max(r.From, c.removedBelow), 0))
 	if c.maxBytes > 0 {

@@ -14,7 +14,10 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/internal/tick"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
 )
@@ -32,7 +35,7 @@ type Retention struct {
 	Interval time.Duration
 	Logger   *slog.Logger
 
-	needs state.NeedsCache
+	needs groupstate.NeedsCache
 	jobs  atomic.Pointer[map[jobKey]*jobCount] // the counts of the last round
 }
 
@@ -60,7 +63,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 
 	// Many partitions share one command. raise collects their offsets, and proposes whenever a command is full.
 	var errs []error
-	var lows []state.LowOffset
+	var lows []topicstate.LowOffset
 	propose := func() {
 		if len(lows) == 0 {
 			return
@@ -71,9 +74,9 @@ func (r *Retention) Apply(ctx context.Context) error {
 		lows = lows[:0]
 	}
 
-	raise := func(p *state.Partition, low topic.Offset) {
+	raise := func(p *topicstate.Partition, low topic.Offset) {
 		if low > p.Low {
-			lows = append(lows, state.LowOffset{Partition: p.ID, Low: low})
+			lows = append(lows, topicstate.LowOffset{Partition: p.ID, Low: low})
 		}
 		if len(lows) == state.TrimOffsetsMax {
 			propose()
@@ -81,7 +84,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 	}
 
 	view := r.View()
-	queues := r.needs.Get(view)
+	queues := r.needs.Get(&view.GroupView)
 
 	jobs := &jobCounts{next: map[jobKey]*jobCount{}}
 	if last := r.jobs.Load(); last != nil {
@@ -89,7 +92,7 @@ func (r *Retention) Apply(ctx context.Context) error {
 	}
 
 	nowMs := r.Clock.NowMs()
-	view.Topics("", func(t *state.Topic) bool {
+	view.Topics("", func(t *topicstate.Topic) bool {
 		if t.Spec.MaxAge == 0 && t.Spec.MaxBytes == 0 && t.Spec.MaxRecords == 0 && !t.Spec.Queue {
 			return true
 		}
@@ -142,7 +145,8 @@ func (r *Retention) dropAbandonedImports(ctx context.Context, view *state.View, 
 
 // lowOffset returns the first offset that a topic's limits keep. The strictest limit wins. needs is nil unless the
 // topic is a queue that may delete finished jobs.
-func (r *Retention) lowOffset(view *state.View, spec *state.Spec, p *state.Partition, needs *state.Needs,
+func (r *Retention) lowOffset(view *state.View, spec *protocol.TopicSpec, p *topicstate.Partition,
+	needs *groupstate.Needs,
 	jobs *jobCounts, nowMs int64) (_ topic.Offset, err error) {
 	if p.Low == p.Next {
 		return p.Low, nil
@@ -175,9 +179,9 @@ func (r *Retention) lowOffset(view *state.View, spec *state.Spec, p *state.Parti
 	}
 
 	// In a queue only the needed jobs count. They are measured only for a limit that they may exceed.
-	byJobs := func(needs *state.Needs, isCertain bool) (topic.Offset, error) {
+	byJobs := func(needs *groupstate.Needs, isCertain bool) (topic.Offset, error) {
 		low := byBytes
-		question := jobQuestion{needs: needs, stored: state.OffsetRange{From: p.Low, End: p.Next}}
+		question := jobQuestion{needs: needs, stored: topic.OffsetRange{From: p.Low, End: p.Next}}
 		if spec.MaxRecords > 0 && uint64(needs.Count(p.Low, p.Next)) > spec.MaxRecords {
 			question.maxRecords = spec.MaxRecords
 			question.removedBelow = p.RemovedBelow

@@ -8,12 +8,13 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
 // ProposeFunc proposes a command and waits for its result: cluster.Replica.ProposeAndWait.
-type ProposeFunc func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+type ProposeFunc func(ctx context.Context, cmd []byte) (apply.Result, uint64, error)
 
 // ActiveSegment knows the size and the age of the active segment. The state machine updates it, and the Rotator reads
 // it.

@@ -14,11 +14,13 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/logtime"
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/identity"
 )
 
 const (
-	keyInterval = 12 * time.Hour // how often a new key is made; each decrypts tickets for state.TicketKeyTTL
+	keyInterval = 12 * time.Hour // how often a new key is made; each decrypts tickets for memberstate.TicketKeyTTL
 
 	// retryInterval is the time between two keys that are made because the newest is for the wrong nodes. A new key
 	// waits this long for nodes whose encryption key is not known yet.
@@ -30,7 +32,7 @@ type Options struct {
 	Node      *raftnode.Node
 	View      func() *state.View
 	Clock     *logtime.Clock
-	Propose   func(ctx context.Context, cmd []byte) (state.Result, uint64, error)
+	Propose   func(ctx context.Context, cmd []byte) (apply.Result, uint64, error)
 	Key       *identity.EncryptionKey // this node's private key
 	Identity  *identity.Source        // uses the secrets
 	Decrypted prometheus.Gauge        // keys that this node has decrypted
@@ -112,7 +114,7 @@ func (m *Manager) Decrypt(v *state.View) (secrets []identity.SharedSecret) {
 
 // isWithdrawn reports whether a newer key leaves out a node that has a copy of k. The leader did not trust that node
 // then, so a thief may have k. Unlike a node's memory, this lasts through restarts and a new certificate of that node.
-func isWithdrawn(k *state.TicketKey, newer []state.TicketKey) bool {
+func isWithdrawn(k *memberstate.TicketKey, newer []memberstate.TicketKey) bool {
 	for _, next := range newer {
 		for _, node := range holders(k) {
 			if _, ok := next.Copy(node); !ok {
@@ -124,7 +126,7 @@ func isWithdrawn(k *state.TicketKey, newer []state.TicketKey) bool {
 }
 
 // holders returns the nodes that have a copy of a key.
-func holders(k *state.TicketKey) (nodes []string) {
+func holders(k *memberstate.TicketKey) (nodes []string) {
 	for _, c := range k.Copies {
 		nodes = append(nodes, c.Node)
 	}
@@ -159,7 +161,8 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 	recipients, all := m.recipients(v)
 
 	// The copies are bound to the cluster's ID, and the leader waits until its own encryption key is registered.
-	includesSelf := slices.ContainsFunc(recipients, func(r state.Member) bool { return r.Node == m.options.Node.ID() })
+	includesSelf := slices.ContainsFunc(recipients,
+		func(r memberstate.Member) bool { return r.Node == m.options.Node.ID() })
 	if v.ClusterID() == "" || !includesSelf {
 		return nil
 	}
@@ -171,7 +174,7 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 		return nil
 	}
 
-	c := state.SetTicketKey{Number: v.TicketNumber() + 1}
+	c := memberstate.SetTicketKey{Number: v.TicketNumber() + 1}
 	secret := identity.NewTicketSecret()
 	for _, r := range recipients {
 		ciphertext, err := identity.Encrypt(r.EncryptionKey, ticketInfo(v.ClusterID(), c.Number, r.Node), secret)
@@ -180,7 +183,7 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 				"full TLS handshake there; report this bug", "node", r.Node, "error", err)
 			continue
 		}
-		c.Copies = append(c.Copies, state.TicketCopy{Node: r.Node, To: r.EncryptionKey, Ciphertext: ciphertext})
+		c.Copies = append(c.Copies, memberstate.TicketCopy{Node: r.Node, To: r.EncryptionKey, Ciphertext: ciphertext})
 	}
 
 	r, _, err := m.options.Propose(ctx, state.Encode(&c))
@@ -192,25 +195,25 @@ func (m *Manager) renew(ctx context.Context, newest *newestKey) error {
 
 // recipients returns the nodes that get a copy of a new key. all is false if a node is left out only because its
 // encryption key is not known yet.
-func (m *Manager) recipients(v *state.View) (list []state.Member, all bool) {
+func (m *Manager) recipients(v *state.View) (list []memberstate.Member, all bool) {
 	all = true
 	for _, s := range m.options.Node.Servers() {
 		// With the key, a node could resume a session as any client.
 		switch member, _ := v.Member(string(s.ID)); {
 		case member.Removed, member.Standby:
-		case member.EncryptionKey == state.EncryptionKey{}:
+		case member.EncryptionKey == memberstate.EncryptionKey{}:
 			all = false
 		case m.options.Identity.NodeTrusted(member.Node):
 			list = append(list, member)
 		}
 	}
 
-	slices.SortFunc(list, func(a, b state.Member) int { return strings.Compare(a.Node, b.Node) })
-	return list[:min(len(list), state.TicketCopiesMax)], all
+	slices.SortFunc(list, func(a, b memberstate.Member) int { return strings.Compare(a.Node, b.Node) })
+	return list[:min(len(list), memberstate.TicketCopiesMax)], all
 }
 
 // due reports whether a new key must be made now: there is none, or the newest is too old or for the wrong nodes.
-func (k *newestKey) due(v *state.View, recipients []state.Member, all bool, now time.Time, logMs int64) bool {
+func (k *newestKey) due(v *state.View, recipients []memberstate.Member, all bool, now time.Time, logMs int64) bool {
 	keys := v.TicketKeys()
 	if len(keys) > 0 {
 		if now.Sub(k.since) >= keyInterval || logMs-keys[0].AtMs >= keyInterval.Milliseconds() {
@@ -235,18 +238,18 @@ func (k *newestKey) due(v *state.View, recipients []state.Member, all bool, now 
 }
 
 // fits reports whether the recipients have a copy of a key, and no other node has one.
-func fits(k *state.TicketKey, recipients []state.Member) bool {
+func fits(k *memberstate.TicketKey, recipients []memberstate.Member) bool {
 	for _, node := range holders(k) {
-		if !slices.ContainsFunc(recipients, func(r state.Member) bool { return r.Node == node }) {
+		if !slices.ContainsFunc(recipients, func(r memberstate.Member) bool { return r.Node == node }) {
 			return false
 		}
 	}
 
-	return !slices.ContainsFunc(recipients, func(r state.Member) bool { return lacks(k, r) })
+	return !slices.ContainsFunc(recipients, func(r memberstate.Member) bool { return lacks(k, r) })
 }
 
 // lacks says whether a node could have a copy of a key and has none.
-func lacks(k *state.TicketKey, r state.Member) bool {
+func lacks(k *memberstate.TicketKey, r memberstate.Member) bool {
 	c, _ := k.Copy(r.Node)
 	return c.To != r.EncryptionKey && identity.CheckEncryptionKey(r.EncryptionKey) == nil
 }

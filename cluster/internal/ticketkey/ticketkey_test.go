@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/ticketkey"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 )
 
 // TestTicketKeyByAge: in normal operation a key is replaced by its age, also if the clock was far ahead when it was
@@ -31,8 +31,8 @@ func TestTicketKeyByAge(t *testing.T) {
 
 // A new key would not help such a node, so the leader would make keys without end.
 func TestNodeWithAnUnusableEncryptionKeyNeedsNoCopy(t *testing.T) {
-	noPoint := state.EncryptionKey(bytes.Repeat([]byte{0xff}, 32))
-	if !ticketkey.Fits(&state.TicketKey{}, []state.Member{{Node: "n1", EncryptionKey: noPoint}}) {
+	noPoint := memberstate.EncryptionKey(bytes.Repeat([]byte{0xff}, 32))
+	if !ticketkey.Fits(&memberstate.TicketKey{}, []memberstate.Member{{Node: "n1", EncryptionKey: noPoint}}) {
 		t.Error("a new key is wanted")
 	}
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/ca"
@@ -86,7 +86,7 @@ func (s *setup) checkFlags() error {
 // parseLifetime parses a certificate's lifetime. It accepts only lifetimes that brokers can renew.
 func parseLifetime(flag, text string) (time.Duration, error) {
 	d, err := units.ParseDuration(text)
-	if err != nil || d < 5*time.Second || d > state.CertificateLifetimeMax {
+	if err != nil || d < 5*time.Second || d > certstate.CertificateLifetimeMax {
 		return 0, fmt.Errorf("%s %q: it must be a duration from 5s to 366d", flag, text)
 	}
 	return d, nil

@@ -12,7 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster/datadir"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/cmd/internal/config"
 	"github.com/waxwing-mq/waxwing/cmd/internal/losttail"
@@ -25,7 +25,7 @@ import (
 func newClusterRecover(a *cli.App) *cobra.Command {
 	var file, dir string
 	var dry bool
-	var minEpoch state.Epoch
+	var minEpoch timeline.Epoch
 	var loadKeys func() (*keyring.Ring, error)
 	c := &cobra.Command{
 		Use:   "recover -c FILE | --data-dir DIR",

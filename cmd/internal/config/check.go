@@ -12,7 +12,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/cluster"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/crlfetch"
@@ -281,7 +281,7 @@ func (c *configChecker) identity() {
 	if d := Duration(c.config.ConsumerSession); d < 2*time.Second || d > 30*time.Minute {
 		c.problem("kafka.consumer_session_timeout", "%q: it must be a duration from 2s to 30m", c.config.ConsumerSession)
 	}
-	if d := Duration(c.config.TransactionMax); d < time.Second || d > state.TransactionTimeoutMax {
+	if d := Duration(c.config.TransactionMax); d < time.Second || d > txnstate.TransactionTimeoutMax {
 		c.problem("kafka.transaction_timeout_max", "%q: it must be a duration from 1s to 12h", c.config.TransactionMax)
 	}
 

@@ -10,6 +10,18 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/importstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/schedulestate"
+	"github.com/waxwing-mq/waxwing/cluster/state/segmentstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -27,17 +39,17 @@ type commandLog struct {
 }
 
 func newCommandLog(t *testing.T) *commandLog {
-	return &commandLog{t: t, machine: state.New(state.Limits{}), kinds: map[uint64]bool{}}
+	return &commandLog{t: t, machine: state.New(apply.Limits{}), kinds: map[uint64]bool{}}
 }
 
 // apply goes on with a machine that was restored from the checkpoint.
-func (l *commandLog) apply(kind uint64, entry []byte) state.Result {
+func (l *commandLog) apply(kind uint64, entry []byte) apply.Result {
 	l.t.Helper()
-	var e state.Effects
+	var e apply.Effects
 	accept(l.t, l.machine.Apply(l.machine.View().Applied()+1, entry, &e))
 	r, stored := e.Results[0], crc32.NewIEEE()
 	l.kinds[kind] = true
-	if r.Status != state.StatusOK {
+	if r.Status != apply.StatusOK {
 		l.t.Errorf("%s: %v: %s", state.Describe(entry).Commands[0], r.Status, r.Text)
 	}
 
@@ -48,7 +60,7 @@ func (l *commandLog) apply(kind uint64, entry []byte) state.Result {
 	digest := l.machine.Digest()
 	l.text = fmt.Appendf(l.text, "%d %x %x %08x %x\n", kind, entry, state.AppendResult(nil, &r), stored.Sum32(),
 		digest[:8])
-	restored, err := state.Restore(state.Limits{}, func(yield func([]byte, error) bool) {
+	restored, err := state.Restore(apply.Limits{}, func(yield func([]byte, error) bool) {
 		for chunk := range l.machine.Checkpoint().Chunks() {
 			if !yield(bytes.Clone(chunk), nil) {
 				return
@@ -65,7 +77,7 @@ func (l *commandLog) apply(kind uint64, entry []byte) state.Result {
 
 const firstEntryMs = 946_684_800_000
 
-func (l *commandLog) do(cmd []byte) state.Result {
+func (l *commandLog) do(cmd []byte) apply.Result {
 	l.t.Helper()
 	v := l.machine.View()
 	if v.NeedsUpgrade(cmd) {
@@ -116,13 +128,14 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 	l.do(state.Encode(&state.FinalizeUpgrade{Version: version}))
 	l.members()
 	l.rights()
-	spec := state.Spec{Partitions: 2, MaxAge: 1000 * time.Hour, MaxBytes: 1 << 33, MaxRecords: 70_000}
+	spec := protocol.TopicSpec{Partitions: 2, MaxAge: 1000 * time.Hour, MaxBytes: 1 << 33, MaxRecords: 70_000}
 	l.do(state.Encode(&state.CreateTopic{Name: "orders", Spec: spec, IfNotExists: true, By: someone, TopicsMax: 10,
 		PartitionsMax: 1000}))
 	l.do(state.Encode(&state.CreateTopics{Names: []topic.Name{"dead", "table"}, By: someone, TopicsMax: 10,
-		Specs: []state.Spec{spec, {Partitions: 1, Compact: true, MinAge: time.Second, TombstoneAge: time.Hour}}}))
-	l.do(state.Encode(&state.AlterTopic{Name: "orders", Spec: state.Spec{Partitions: 3}, Reset: []string{"max_bytes"},
-		By: someone, PartitionsMax: 90}))
+		Specs: []protocol.TopicSpec{spec, {Partitions: 1, Compact: true, MinAge: time.Second, TombstoneAge: time.Hour}}}))
+	l.do(state.Encode(&state.AlterTopic{Name: "orders", Spec: protocol.TopicSpec{Partitions: 3},
+		Reset: []string{"max_bytes"},
+		By:    someone, PartitionsMax: 90}))
 	orders := l.partition("orders")
 	dead := l.partition("dead")
 	table := l.partition("table")
@@ -131,7 +144,7 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 	atomic.Atomic, atomic.Batches = true, append(atomic.Batches, publish(2, table, 4).Batches...)
 	atomic.Batches[0].Expects, atomic.Batches[0].Expect = true, 10
 	l.do(state.AppendPublish(nil, &atomic))
-	l.do(state.AppendPlainPublish(nil, &state.PlainPublish{Key: [16]byte{1}, Digest: [16]byte{2}, Memo: 3,
+	l.do(state.AppendPlainPublish(nil, &producerstate.PlainPublish{Key: [16]byte{1}, Digest: [16]byte{2}, Memo: 3,
 		Publish: publish(0, orders, 1)}))
 	l.groups(orders, dead)
 	l.schedules(orders)
@@ -150,21 +163,22 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 		l.prunedGroup()
 	}
 	if version >= 3 {
-		l.do(state.Encode(&state.IssueLimitedCertificate{LastDayMs: firstEntryMs + 9*dayMs,
-			IssueCertificate: state.IssueCertificate{Previous: certificate(1, 1), Certificate: certificate(1, 2)}}))
-		l.do(state.Encode(&state.CreateGroup{Name: "ranked", By: someone,
-			Spec: state.GroupSpec{Topics: []string{"ranked.>"}, Ranks: []string{"ranked.urgent", "ranked.*"}}}))
+		l.do(state.Encode(&certstate.IssueLimitedCertificate{LastDayMs: firstEntryMs + 9*dayMs,
+			IssueCertificate: certstate.IssueCertificate{Previous: certificate(1, 1), Certificate: certificate(1, 2)}}))
+		l.do(state.Encode(&groupstate.CreateGroup{Name: "ranked", By: someone,
+			Spec: protocol.GroupSpec{Topics: []string{"ranked.>"}, Ranks: []string{"ranked.urgent", "ranked.*"}}}))
 	}
 	if version >= 4 {
 		l.credentials(orders)
-		l.do(state.Encode(&state.SetKafkaLeaders{Leader: "n1"}))
-		l.do(state.Encode(&state.SetKafkaLeaders{Leader: "n4", Offline: []string{"n1"}}))
-		l.do(state.Encode(&state.AlterTopic{Name: "orders", Spec: state.Spec{KafkaConfigs: "replicas=1"}, By: someone}))
+		l.do(state.Encode(&memberstate.SetKafkaLeaders{Leader: "n1"}))
+		l.do(state.Encode(&memberstate.SetKafkaLeaders{Leader: "n4", Offline: []string{"n1"}}))
+		l.do(state.Encode(&state.AlterTopic{Name: "orders", Spec: protocol.TopicSpec{KafkaConfigs: "replicas=1"},
+			By: someone}))
 	}
 
 	l.do(state.Encode(&state.AdvanceTime{ToMs: firstEntryMs + dayMs/2}))
 	l.recovery()
-	l.do(state.Encode(&state.DeleteGroup{Name: "billing", By: someone}))
+	l.do(state.Encode(&groupstate.DeleteGroup{Name: "billing", By: someone}))
 	l.do(state.Encode(&state.DeleteTopic{Name: "orders", By: someone}))
 	return l
 }
@@ -177,60 +191,61 @@ func (l *commandLog) partition(name topic.Name) topic.PartitionID {
 	return found.Partitions[0]
 }
 
-func publish(producer byte, to topic.PartitionID, records int) state.Publish {
+func publish(producer byte, to topic.PartitionID, records int) producerstate.Publish {
 	record := batch.AppendRecord(nil, &batch.Record{Key: []byte("k"), Body: []byte("body"), TTL: 100 * time.Hour,
 		EventTime: time.UnixMilli(1234)})
 	info := batch.Info{Count: uint32(records), Flags: batch.HasTTL | batch.HasEventTime, MinTTLMs: 360_000_000,
 		MaxEventMs: 1234}
-	return state.Publish{Producer: [16]byte{producer}, Principal: someone, SPKI: [32]byte{4}, PolicyVersion: 1,
-		Batches: []state.PublishBatch{{Partition: to, Info: info, Records: bytes.Repeat(record, records)}}}
+	return producerstate.Publish{Producer: [16]byte{producer}, Principal: someone, SPKI: [32]byte{4}, PolicyVersion: 1,
+		Batches: []producerstate.PublishBatch{{Partition: to, Info: info, Records: bytes.Repeat(record, records)}}}
 }
 
 func (l *commandLog) members() {
 	for _, n := range threeNodes {
-		l.do(state.Encode(&state.SetMember{Member: state.Member{Node: n, Disk: "disk-" + n, Peer: n + ":7421",
+		l.do(state.Encode(&memberstate.SetMember{Member: memberstate.Member{Node: n, Disk: "disk-" + n, Peer: n + ":7421",
 			Client: n + ":7420", Software: "1.0"}}))
 	}
 
-	l.do(state.Encode(&state.SetStandby{Node: "n4", Peer: "n4:7421"}))
-	l.do(state.Encode(&state.ReplaceMember{Node: "n3", Old: "disk-n3", Disk: "new", Peer: "n3:7421", By: someone}))
-	l.do(state.Encode(&state.RemoveMember{Node: "n2", By: someone}))
-	l.do(state.Encode(&state.SetEncryptionKey{Node: "n1", Key: state.EncryptionKey{5, 6}}))
-	l.do(state.Encode(&state.SetTicketKey{Number: l.machine.View().TicketNumber() + 1,
-		Copies: []state.TicketCopy{{Node: "n1", To: state.EncryptionKey{5, 6}, Ciphertext: []byte("sealed")}}}))
-	l.do(state.Encode(&state.SetKafkaAddress{Node: "n1", Address: "n1:9093"}))
-	l.do(state.Encode(&state.SetMemory{Node: "n1", Bytes: 1 << 32}))
+	l.do(state.Encode(&memberstate.SetStandby{Node: "n4", Peer: "n4:7421"}))
+	l.do(state.Encode(&memberstate.ReplaceMember{Node: "n3", Old: "disk-n3", Disk: "new", Peer: "n3:7421", By: someone}))
+	l.do(state.Encode(&memberstate.RemoveMember{Node: "n2", By: someone}))
+	l.do(state.Encode(&memberstate.SetEncryptionKey{Node: "n1", Key: memberstate.EncryptionKey{5, 6}}))
+	l.do(state.Encode(&memberstate.SetTicketKey{Number: l.machine.View().TicketNumber() + 1,
+		Copies: []memberstate.TicketCopy{{Node: "n1", To: memberstate.EncryptionKey{5, 6}, Ciphertext: []byte("sealed")}}}))
+	l.do(state.Encode(&memberstate.SetKafkaAddress{Node: "n1", Address: "n1:9093"}))
+	l.do(state.Encode(&memberstate.SetMemory{Node: "n1", Bytes: 1 << 32}))
 }
 
 // certificate is number n of a renewal chain.
-func certificate(chain, n int) state.Certificate {
+func certificate(chain, n int) certstate.Certificate {
 	serial := fmt.Sprintf("77786c31%016x%016x", chain, n)
-	return state.Certificate{Principal: someone, Serial: serial, Issuer: "CN=ca", SPKI: serial[8:] + serial[8:],
+	return certstate.Certificate{Principal: someone, Serial: serial, Issuer: "CN=ca", SPKI: serial[8:] + serial[8:],
 		ExpiresMs: firstEntryMs + dayMs, Digest: serial[8:] + serial[8:]}
 }
 
 func (l *commandLog) rights() {
-	l.do(state.Encode(&state.SetPolicy{Reset: true, Document: []byte("roles: {}"), By: someone}))
+	l.do(state.Encode(&policystate.SetPolicy{Reset: true, Document: []byte("roles: {}"), By: someone}))
 	for n := range byte(3) {
-		l.do(state.Encode(&state.CreateToken{Token: state.Token{Hash: [32]byte{n + 1}, Principal: someone,
+		l.do(state.Encode(&certstate.CreateToken{Token: certstate.Token{Hash: [32]byte{n + 1}, Principal: someone,
 			Hosts: []string{"a"}, LifetimeMs: dayMs, LastDayMs: firstEntryMs + 9*dayMs, NoRenew: n == 1,
 			Creator: certificate(9, 0), CreatorCAs: [][32]byte{{8}}, CreatedMs: firstEntryMs,
 			ExpiresMs: firstEntryMs + dayMs}}))
 	}
 
-	l.do(state.Encode(&state.IssueCertificate{Token: [32]byte{1}, Certificate: certificate(1, 0)}))
-	l.do(state.Encode(&state.IssueCertificate{Previous: certificate(1, 0), Certificate: certificate(1, 1)}))
-	l.do(state.Encode(&state.RemoveToken{Hash: [32]byte{2}, By: someone}))
-	l.do(state.Encode(&state.Revoke{By: someone,
-		Entry: state.Revocation{Kind: state.RevokeSerial, Value: "0a", Issuer: "CN=ca", Reason: "lost"}}))
-	l.do(state.Encode(&state.RevokeSince{SinceMs: firstEntryMs, Revoke: state.Revoke{By: someone,
-		Entry: state.Revocation{Kind: state.RevokeIdentity, Value: "spiffe://test.example/client/thief"}}}))
+	l.do(state.Encode(&certstate.IssueCertificate{Token: [32]byte{1}, Certificate: certificate(1, 0)}))
+	l.do(state.Encode(&certstate.IssueCertificate{Previous: certificate(1, 0), Certificate: certificate(1, 1)}))
+	l.do(state.Encode(&certstate.RemoveToken{Hash: [32]byte{2}, By: someone}))
+	l.do(state.Encode(&certstate.Revoke{By: someone,
+		Entry: certstate.Revocation{Kind: protocol.RevokeSerial, Value: "0a", Issuer: "CN=ca", Reason: "lost"}}))
+	l.do(state.Encode(&certstate.RevokeSince{SinceMs: firstEntryMs, Revoke: certstate.Revoke{By: someone,
+		Entry: certstate.Revocation{Kind: protocol.RevokeIdentity, Value: "spiffe://test.example/client/thief"}}}))
 }
 
 func (l *commandLog) groups(orders, dead topic.PartitionID) {
-	at := func(offset topic.Offset) state.Position { return state.Position{Partition: orders, Offset: offset} }
-	l.do(state.Encode(&state.CreateGroup{Name: "billing", Starts: []state.Position{at(1)}, By: someone, GroupsMax: 300,
-		Spec: state.GroupSpec{Topics: []string{"orders", "bills.>"}, Order: protocol.OrderKey, AckWait: time.Minute,
+	at := func(offset topic.Offset) topic.Position { return topic.Position{Partition: orders, Offset: offset} }
+	l.do(state.Encode(&groupstate.CreateGroup{Name: "billing", Starts: []topic.Position{at(1)}, By: someone,
+		GroupsMax: 300,
+		Spec: protocol.GroupSpec{Topics: []string{"orders", "bills.>"}, Order: protocol.OrderKey, AckWait: time.Minute,
 			MaxDeliver: 5, Backoff: []time.Duration{time.Second, time.Hour}, DeadLetter: "dead", MaxInFlight: 1_000,
 			Filters: []protocol.HeaderFilter{{Name: "region", Value: []byte("eu")}}}}))
 
@@ -239,47 +254,50 @@ func (l *commandLog) groups(orders, dead topic.PartitionID) {
 		l.t.FailNow()
 	}
 
-	l.do(state.Encode(&state.AlterGroup{Name: g.Name, Spec: state.GroupSpec{MaxDeliver: 7}, By: someone,
+	l.do(state.Encode(&groupstate.AlterGroup{Name: g.Name, Spec: protocol.GroupSpec{MaxDeliver: 7}, By: someone,
 		Reset: []string{"max_in_flight"}}))
-	l.do(state.Encode(&state.ResetGroup{Name: g.Name, ID: g.ID, Starts: []state.Position{at(0)}, By: someone}))
-	l.do(state.Encode(&state.DetachLeases{Group: g.Name, ID: g.ID, Resets: 1, Holder: state.HolderOf(someone),
-		Items: []state.Lease{{Partition: orders, Offset: 9, Attempt: 1}}}))
+	l.do(state.Encode(&groupstate.ResetGroup{Name: g.Name, ID: g.ID, Starts: []topic.Position{at(0)}, By: someone}))
+	l.do(state.Encode(&groupstate.DetachLeases{Group: g.Name, ID: g.ID, Resets: 1, Holder: groupstate.HolderOf(someone),
+		Items: []groupstate.Lease{{Partition: orders, Offset: 9, Attempt: 1}}}))
 	letter := publish(0, dead, 1).Batches[0]
 
-	l.do(state.Encode(&state.Settle{Group: g.Name, ID: g.ID, Resets: 1, By: someone, SPKI: [32]byte{3}, PolicyVersion: 1,
-		Items: []state.Settlement{
-			{Op: state.SettleAck, Partition: orders, Offset: 6, Count: 2},
-			{Op: state.SettleRetry, Partition: orders, Offset: 1, Count: 1, Attempt: 3, DelayMs: 500},
-			{Op: state.SettleDead, Partition: orders, Offset: 2, Count: 1, Attempt: 4,
-				DeadLetter: &state.DeadLetter{Reason: "parked"}},
-			{Op: state.SettleDead, Partition: orders, Offset: 3, Count: 1, Attempt: 4,
-				DeadLetter: &state.DeadLetter{Reason: "bad", Target: dead, Info: letter.Info, Records: letter.Records,
+	l.do(state.Encode(&groupstate.Settle{Group: g.Name, ID: g.ID, Resets: 1, By: someone, SPKI: [32]byte{3},
+		PolicyVersion: 1,
+		Items: []groupstate.Settlement{
+			{Op: groupstate.SettleAck, Partition: orders, Offset: 6, Count: 2},
+			{Op: groupstate.SettleRetry, Partition: orders, Offset: 1, Count: 1, Attempt: 3, DelayMs: 500},
+			{Op: groupstate.SettleDead, Partition: orders, Offset: 2, Count: 1, Attempt: 4,
+				DeadLetter: &groupstate.DeadLetter{Reason: "parked"}},
+			{Op: groupstate.SettleDead, Partition: orders, Offset: 3, Count: 1, Attempt: 4,
+				DeadLetter: &groupstate.DeadLetter{Reason: "bad", Target: dead, Info: letter.Info, Records: letter.Records,
 					Origin: batch.Origin{Topic: "orders", Offset: 3, TimeMs: 1 << 39, Publisher: someone}}}}}))
 
-	l.do(state.Encode(&state.ReplayDead{Group: g.Name, ID: g.ID, By: someone, Items: []state.ReplayItem{{Record: at(2)}}}))
-	l.do(state.Encode(&state.PurgeDead{Group: g.Name, ID: g.ID, DeadLetter: "dead", By: someone,
-		Items: []state.Span{{Position: state.Position{Partition: dead}, Count: 1}}}))
-	l.do(state.Encode(&state.PauseGroup{Name: g.Name, Paused: true, By: someone}))
+	l.do(state.Encode(&groupstate.ReplayDead{Group: g.Name, ID: g.ID, By: someone,
+		Items: []groupstate.ReplayItem{{Record: at(2)}}}))
+	l.do(state.Encode(&groupstate.PurgeDead{Group: g.Name, ID: g.ID, DeadLetter: "dead", By: someone,
+		Items: []groupstate.Span{{Position: topic.Position{Partition: dead}, Count: 1}}}))
+	l.do(state.Encode(&groupstate.PauseGroup{Name: g.Name, Paused: true, By: someone}))
 }
 
 func (l *commandLog) postponed(orders topic.PartitionID) {
 	g, _ := l.machine.View().Group("billing")
-	item := state.Settlement{Op: state.SettlePostpone, Partition: orders, Offset: 2, Count: 1, Attempt: 1, DelayMs: 300,
-		Reason: "rate limit"}
-	l.do(state.Encode(&state.SettleAndPostpone{Settle: state.Settle{Group: g.Name, ID: g.ID, Resets: g.Resets,
-		By: someone, Items: []state.Settlement{item}}}))
+	item := groupstate.Settlement{Op: groupstate.SettlePostpone, Partition: orders, Offset: 2, Count: 1, Attempt: 1,
+		DelayMs: 300,
+		Reason:  "rate limit"}
+	l.do(state.Encode(&groupstate.SettleAndPostpone{Settle: groupstate.Settle{Group: g.Name, ID: g.ID, Resets: g.Resets,
+		By: someone, Items: []groupstate.Settlement{item}}}))
 }
 
 func (l *commandLog) skipped(orders topic.PartitionID) {
 	g, _ := l.machine.View().Group("billing")
-	l.do(state.Encode(&state.SettleSkipped{Group: g.Name, ID: g.ID, Resets: g.Resets, Items: []state.Settlement{
-		{Skipped: state.SkipRemoved, Partition: orders, Offset: 2, Count: 1},
-		{Skipped: state.SkipExpired, Partition: orders, Offset: 4, Count: 3},
-		{Skipped: state.SkipFiltered, Partition: orders, Offset: 8, Count: 1}}}))
+	l.do(state.Encode(&groupstate.SettleSkipped{Group: g.Name, ID: g.ID, Resets: g.Resets, Items: []groupstate.Settlement{
+		{Skipped: groupstate.SkipRemoved, Partition: orders, Offset: 2, Count: 1},
+		{Skipped: groupstate.SkipExpired, Partition: orders, Offset: 4, Count: 3},
+		{Skipped: groupstate.SkipFiltered, Partition: orders, Offset: 8, Count: 1}}}))
 }
 
 func (l *commandLog) untraced(orders topic.PartitionID) {
-	l.do(state.AppendPlainPublish(nil, &state.PlainPublish{Key: [16]byte{20}, Digest: [16]byte{1},
+	l.do(state.AppendPlainPublish(nil, &producerstate.PlainPublish{Key: [16]byte{20}, Digest: [16]byte{1},
 		UntracedDigest: [16]byte{2}, Publish: publish(0, orders, 1)}))
 	l.do(state.AppendSchedule(nil, &state.Schedule{DelayMs: 300, Key: [16]byte{21}, Digest: [16]byte{1},
 		UntracedDigest: [16]byte{2}, Publish: publish(21, orders, 1)}))
@@ -293,9 +311,9 @@ func (l *commandLog) credentials(orders topic.PartitionID) {
 	}
 
 	for _, keys := range [][2]string{{"b", "a"}, {"b", "c"}} {
-		set := state.SetPolicy{Expect: l.machine.View().Policy().Version, Document: []byte("roles: {}"), By: someone}
-		l.do(state.Encode(&state.SetReadmittingPolicy{SetPolicy: set,
-			Readmissions: []state.Readmission{{Key: keys[0], AboveMs: 60_000}, {Key: keys[1]}}}))
+		set := policystate.SetPolicy{Expect: l.machine.View().Policy().Version, Document: []byte("roles: {}"), By: someone}
+		l.do(state.Encode(&policystate.SetReadmittingPolicy{SetPolicy: set,
+			Readmissions: []policystate.Readmission{{Key: keys[0], AboveMs: 60_000}, {Key: keys[1]}}}))
 	}
 
 	if got := l.machine.View().Readmissions(); len(got) != 3 || got[1].Version != got[2].Version {
@@ -313,28 +331,29 @@ func (l *commandLog) schedules(orders topic.PartitionID) {
 	b := publish(0, orders, 1).Batches[0]
 	l.do(state.Encode(&state.PublishScheduled{ID: ids[0], PolicyVersion: 1, Info: b.Info, SPKI: [32]byte{4},
 		Records: b.Records}))
-	l.do(state.Encode(&state.CancelScheduled{ID: ids[1], Admin: someone}))
-	l.do(state.Encode(&state.PostponeScheduled{ID: ids[2], NextMs: firstEntryMs + dayMs, Reason: "no right"}))
+	l.do(state.Encode(&schedulestate.CancelScheduled{ID: ids[1], Admin: someone}))
+	l.do(state.Encode(&schedulestate.PostponeScheduled{ID: ids[2], NextMs: firstEntryMs + dayMs, Reason: "no right"}))
 	l.do(state.Encode(&state.RequeueScheduled{ID: ids[2], PolicyVersion: 1, Info: b.Info, SPKI: [32]byte{4},
 		Records: b.Records}))
 }
 
 func (l *commandLog) kafka(orders topic.PartitionID) {
-	offsets := []state.CommittedOffset{{Partition: orders, Offset: 2, Metadata: []byte("note"), TTLMs: dayMs}}
-	l.do(state.Encode(&state.SetGeneration{Group: "members", By: someone, KafkaGeneration: state.KafkaGeneration{
-		Generation: 1, ProtocolType: "consumer", Protocol: "range", Members: []state.KafkaMember{{ID: "m",
+	offsets := []groupstate.CommittedOffset{{Partition: orders, Offset: 2, Metadata: []byte("note"), TTLMs: dayMs}}
+	l.do(state.Encode(&groupstate.SetGeneration{Group: "members", By: someone, KafkaGeneration: groupstate.KafkaGeneration{
+		Generation: 1, ProtocolType: "consumer", Protocol: "range", Members: []groupstate.KafkaMember{{ID: "m",
 			InstanceID: "i", Principal: someone, Chain: []byte{9}, ClientID: "c", Host: "h", SessionTimeoutMs: 10_000,
-			RebalanceTimeoutMs: 20_000, Protocols: []state.KafkaProtocol{{Name: "range", Metadata: []byte{2}}},
+			RebalanceTimeoutMs: 20_000, Protocols: []groupstate.KafkaProtocol{{Name: "range", Metadata: []byte{2}}},
 			Assignment: []byte{1}}}}}))
-	l.do(state.Encode(&state.CommitOffsets{Group: "members", Generation: 1, Member: "m", Offsets: offsets, By: someone}))
-	commit := state.CommitOffsets{Group: "empty", Offsets: offsets, By: someone}
-	l.do(state.Encode(&state.ResetOffsets{CommitOffsets: commit}))
-	l.do(state.Encode(&state.DeleteOffsets{Group: "empty", Offsets: offsets, By: someone}))
+	l.do(state.Encode(&groupstate.CommitOffsets{Group: "members", Generation: 1, Member: "m", Offsets: offsets,
+		By: someone}))
+	commit := groupstate.CommitOffsets{Group: "empty", Offsets: offsets, By: someone}
+	l.do(state.Encode(&groupstate.ResetOffsets{CommitOffsets: commit}))
+	l.do(state.Encode(&groupstate.DeleteOffsets{Group: "empty", Offsets: offsets, By: someone}))
 	l.do(state.Encode(&commit))
-	l.do(state.Encode(&state.DeleteKafkaGroup{Group: "empty", By: someone}))
+	l.do(state.Encode(&groupstate.DeleteKafkaGroup{Group: "empty", By: someone}))
 
-	ref := state.TransactionRef{ID: "id", By: certificate(1, 1)}
-	current := func() *state.Transaction {
+	ref := txnstate.TransactionRef{ID: "id", By: certificate(1, 1)}
+	current := func() *txnstate.Transaction {
 		t, ok := l.machine.View().Transaction(ref.ID, someone)
 		if !ok {
 			l.t.FailNow()
@@ -344,24 +363,24 @@ func (l *commandLog) kafka(orders topic.PartitionID) {
 	produce := func() {
 		ref.ProducerEpoch = current().ProducerEpoch
 		p := publish(0, orders, 2)
-		p.Producer, p.Batches[0].Epoch = state.KafkaProducer(ref.Producer, true), uint64(ref.Epoch)
-		l.do(state.Encode(&state.AddToTransaction{TransactionRef: ref, Partitions: []topic.PartitionID{orders},
+		p.Producer, p.Batches[0].Epoch = txnstate.KafkaProducer(ref.Producer, true), uint64(ref.Epoch)
+		l.do(state.Encode(&txnstate.AddToTransaction{TransactionRef: ref, Partitions: []topic.PartitionID{orders},
 			Group: "empty"}))
-		l.do(state.AppendProduce(nil, &state.Produce{Oldest: true, Transaction: &ref, Publish: p}))
+		l.do(state.AppendProduce(nil, &producerstate.Produce{Oldest: true, Transaction: &ref, Publish: p}))
 	}
-	l.do(state.Encode(&state.InitTransactions{TransactionRef: ref, NewProducer: 5, TimeoutMs: 60_000}))
+	l.do(state.Encode(&txnstate.InitTransactions{TransactionRef: ref, NewProducer: 5, TimeoutMs: 60_000}))
 	produce()
-	l.do(state.Encode(&state.StageOffsets{TransactionRef: ref, Commit: commit}))
-	l.do(state.Encode(&state.EndTransaction{TransactionRef: ref, Commit: true, NewEpoch: true, NewProducer: 6}))
+	l.do(state.Encode(&groupstate.StageOffsets{TransactionRef: ref, Commit: commit}))
+	l.do(state.Encode(&txnstate.EndTransaction{TransactionRef: ref, Commit: true, NewEpoch: true, NewProducer: 6}))
 	produce()
-	l.do(state.Encode(&state.AbortTransaction{ID: ref.ID, Principal: someone, Index: current().ChangedIndex,
+	l.do(state.Encode(&txnstate.AbortTransaction{ID: ref.ID, Principal: someone, Index: current().ChangedIndex,
 		NewProducer: 7, By: someone}))
 }
 
 func (l *commandLog) segments(orders, table topic.PartitionID) {
-	l.do(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: orders, Low: 1}}}))
+	l.do(state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: orders, Low: 1}}}))
 	l.do(state.Encode(&state.PurgeTopic{Name: "orders", By: someone,
-		Trim: state.Trim{Offsets: []state.LowOffset{{Partition: orders, Low: 2}}}}))
+		Trim: state.Trim{Offsets: []topicstate.LowOffset{{Partition: orders, Low: 2}}}}))
 	for range 4 {
 		l.do(state.Encode(&state.RotateSegment{Segment: l.machine.View().Segment()}))
 	}
@@ -370,107 +389,114 @@ func (l *commandLog) segments(orders, table topic.PartitionID) {
 	round := l.machine.View().Applied()
 	var removed batch.RunBuilder
 	removed.Add(0, 3)
-	l.do(state.Encode(&state.Merge{Output: plan.ID{First: 1, Last: 1, Generation: 1}, EraseMs: firstEntryMs,
+	l.do(state.Encode(&segmentstate.Merge{Output: plan.ID{First: 1, Last: 1, Generation: 1}, EraseMs: firstEntryMs,
 		Inputs: []plan.ID{{First: 1, Last: 1}}, Lows: []plan.Low{{Partition: orders, Offset: 2}},
 		Removals: plan.Removals{{Partition: table, End: 4, Offsets: removed.Runs()}}}))
-	l.do(state.Encode(&state.MarkClean{Below: []state.Position{{Partition: table, Offset: 4}}}))
-	l.do(state.Encode(&state.EndErase{Index: round}))
+	l.do(state.Encode(&state.MarkClean{Below: []topic.Position{{Partition: table, Offset: 4}}}))
+	l.do(state.Encode(&segmentstate.EndErase{Index: round}))
 }
 
 func (l *commandLog) tiers(orders topic.PartitionID) {
-	l.do(state.Encode(&state.AlterTopic{Name: "orders", Spec: state.Spec{Tiered: true, LocalAge: time.Hour}, By: someone}))
+	l.do(state.Encode(&state.AlterTopic{Name: "orders", Spec: protocol.TopicSpec{Tiered: true, LocalAge: time.Hour},
+		By: someone}))
 	l.do(state.Encode(&state.BeginTiering{ID: "marker"}))
 	at := l.machine.View().Applied()
-	part := state.ObjectRange{TierObject: state.TierObject{Cluster: "one", At: at, Writer: 7, Random: 1 << 30}, Pos: 300,
+	part := tierstate.ObjectRange{TierObject: tierstate.TierObject{Cluster: "one", At: at, Writer: 7, Random: 1 << 30},
+		Pos:  300,
 		Size: 70_000, Sum: [32]byte{1}}
-	object := state.TierLink{Base: 2, Next: 10, Bytes: 1 << 33, TotalBytes: 1 << 34, LastMs: firstEntryMs + 1,
+	object := tierstate.TierLink{Base: 2, Next: 10, Bytes: 1 << 33, TotalBytes: 1 << 34, LastMs: firstEntryMs + 1,
 		MaxMs: firstEntryMs + 2, Table: part}
-	change := state.TierChange{Partition: orders, Key: state.TierKey{2}, Low: 2, Objects: []state.TierLink{object},
-		Bytes: 1 << 33, Counted: 2, FirstMs: firstEntryMs}
-	r := l.do(state.Encode(&state.ChangeTiers{ID: "marker", At: at, Changes: []state.TierChange{change}}))
+	change := tierstate.TierChange{Partition: orders, Key: tierstate.TierKey{2}, Low: 2,
+		Objects: []tierstate.TierLink{object},
+		Bytes:   1 << 33, Counted: 2, FirstMs: firstEntryMs}
+	r := l.do(state.Encode(&state.ChangeTiers{ID: "marker", At: at, Changes: []tierstate.TierChange{change}}))
 	if r.Count != 1 {
 		l.t.Errorf("the tier has not changed: %+v", r)
 	}
 
-	l.do(state.Encode(&state.ChangeGCSnapshots{ID: "marker", Forget: []uint64{1}, Swept: 1,
-		Add: state.GCSnapshot{Index: at + 1, TimeMs: firstEntryMs, Key: state.TierKey{3}, Location: part}}))
-	l.do(state.Encode(&state.GiveUpRecords{Name: "orders", Partition: orders, Range: state.OffsetRange{From: 8, End: 10},
+	l.do(state.Encode(&tierstate.ChangeGCSnapshots{ID: "marker", Forget: []uint64{1}, Swept: 1,
+		Add: tierstate.GCSnapshot{Index: at + 1, TimeMs: firstEntryMs, Key: tierstate.TierKey{3}, Location: part}}))
+	l.do(state.Encode(&state.GiveUpRecords{Name: "orders", Partition: orders, Range: topic.OffsetRange{From: 8, End: 10},
 		By: someone}))
 	l.do(state.Encode(&state.BeginWriter{ID: 7}))
 	l.do(state.Encode(&state.ResumeDeletions{StoredMs: firstEntryMs, By: someone}))
 }
 
 func (l *commandLog) protection() {
-	l.do(state.Encode(&state.CreateTopic{Name: "ledger", Spec: state.Spec{Protected: true}, By: someone}))
+	l.do(state.Encode(&state.CreateTopic{Name: "ledger", Spec: protocol.TopicSpec{Protected: true}, By: someone}))
 	l.do(state.Encode(&state.UnprotectTopic{Name: "ledger", By: someone}))
-	l.do(state.Encode(&state.AlterTopic{Name: "ledger", Spec: state.Spec{Protected: true}, By: someone}))
+	l.do(state.Encode(&state.AlterTopic{Name: "ledger", Spec: protocol.TopicSpec{Protected: true}, By: someone}))
 }
 
 func (l *commandLog) attachments() {
-	spec := state.GroupSpec{Topics: []string{"jobs"}}
-	l.do(state.Encode(&state.CreateGroup{Name: "early", Spec: spec, By: someone}))
-	queue := l.do(state.Encode(&state.CreateTopic{Name: "jobs", Spec: state.Spec{Queue: true}, By: someone})).Topic
+	spec := protocol.GroupSpec{Topics: []string{"jobs"}}
+	l.do(state.Encode(&groupstate.CreateGroup{Name: "early", Spec: spec, By: someone}))
+	queue := l.do(state.Encode(&state.CreateTopic{Name: "jobs", Spec: protocol.TopicSpec{Queue: true}, By: someone})).Topic
 	seen := l.machine.View().Applied()
-	l.do(state.Encode(&state.ReviewQueue{Queue: "jobs", Seen: seen,
-		Groups: []state.ReviewedGroup{{Group: "early", By: someone}}}))
+	l.do(state.Encode(&groupstate.ReviewQueue{Queue: "jobs", Seen: seen,
+		Groups: []groupstate.ReviewedGroup{{Group: "early", By: someone}}}))
 
-	rights := state.QueueRights{Seen: seen, Queues: []state.QueueRight{{Queue: queue.Incarnation, Consumes: true}}}
-	l.do(state.Encode(&state.CreateAttachedGroup{Rights: rights,
-		CreateGroup: state.CreateGroup{Name: "late", Spec: spec, By: someone}}))
-	l.do(state.Encode(&state.DetachGroup{Queue: "jobs", Group: "late", By: someone}))
-	l.do(state.Encode(&state.AlterAttachedGroup{Rights: rights,
-		AlterGroup: state.AlterGroup{Name: "late", Spec: state.GroupSpec{MaxDeliver: 2}, By: someone + "2"}}))
+	rights := groupstate.QueueRights{Seen: seen,
+		Queues: []groupstate.QueueRight{{Queue: queue.Incarnation, Consumes: true}}}
+	l.do(state.Encode(&groupstate.CreateAttachedGroup{Rights: rights,
+		CreateGroup: groupstate.CreateGroup{Name: "late", Spec: spec, By: someone}}))
+	l.do(state.Encode(&groupstate.DetachGroup{Queue: "jobs", Group: "late", By: someone}))
+	l.do(state.Encode(&groupstate.AlterAttachedGroup{Rights: rights,
+		AlterGroup: groupstate.AlterGroup{Name: "late", Spec: protocol.GroupSpec{MaxDeliver: 2}, By: someone + "2"}}))
 
-	l.do(state.Encode(&state.AttachGroup{Group: "kafka", By: someone, Rights: rights}))
-	l.do(state.Encode(&state.CommitOffsets{Group: "kafka", By: someone,
-		Offsets: []state.CommittedOffset{{Partition: queue.Partitions[0]}}}))
+	l.do(state.Encode(&groupstate.AttachGroup{Group: "kafka", By: someone, Rights: rights}))
+	l.do(state.Encode(&groupstate.CommitOffsets{Group: "kafka", By: someone,
+		Offsets: []groupstate.CommittedOffset{{Partition: queue.Partitions[0]}}}))
 }
 
 // kafkaConsumers lets a member of the consumer protocol join, commit with an older epoch, and leave.
 func (l *commandLog) kafkaConsumers() {
 	queue, _ := l.machine.View().Topic("jobs")
 	epoch := l.machine.View().KafkaEpoch("consumers") + 2
-	member := state.KafkaMember{ID: "m", InstanceID: "i", Principal: someone, Chain: []byte{1}, ClientID: "c", Host: "h",
+	member := groupstate.KafkaMember{ID: "m", InstanceID: "i", Principal: someone, Chain: []byte{1}, ClientID: "c",
+		Host:             "h",
 		SessionTimeoutMs: 45_000, RebalanceTimeoutMs: 300_000}
-	member.KafkaConsumer = state.KafkaConsumer{Epoch: epoch, PreviousEpoch: epoch - 1, Rack: "r", Assignor: "range",
+	member.KafkaConsumer = groupstate.KafkaConsumer{Epoch: epoch, PreviousEpoch: epoch - 1, Rack: "r", Assignor: "range",
 		Subscribed: []topic.Name{"orders"}, Regex: "j.*",
-		Owned: []state.OwnedPartition{{ID: queue.Partitions[0], Epoch: epoch - 1, Revoking: true}}}
+		Owned: []groupstate.OwnedPartition{{ID: queue.Partitions[0], Epoch: epoch - 1, Revoking: true}}}
 
-	l.do(state.Encode(&state.ChangeConsumers{Group: "consumers", Epoch: epoch, Assignor: "range", By: someone,
-		Changed: []state.KafkaMember{member}}))
-	l.do(state.Encode(&state.CommitOffsets{Group: "consumers", Generation: epoch - 1, Member: "m", By: someone,
-		Offsets: []state.CommittedOffset{{Partition: queue.Partitions[0]}}}))
-	l.do(state.Encode(&state.ChangeConsumers{Group: "consumers", Revision: 1, Epoch: epoch + 1, Removed: []string{"m"}}))
+	l.do(state.Encode(&groupstate.ChangeConsumers{Group: "consumers", Epoch: epoch, Assignor: "range", By: someone,
+		Changed: []groupstate.KafkaMember{member}}))
+	l.do(state.Encode(&groupstate.CommitOffsets{Group: "consumers", Generation: epoch - 1, Member: "m", By: someone,
+		Offsets: []groupstate.CommittedOffset{{Partition: queue.Partitions[0]}}}))
+	l.do(state.Encode(&groupstate.ChangeConsumers{Group: "consumers", Revision: 1, Epoch: epoch + 1,
+		Removed: []string{"m"}}))
 }
 
 func (l *commandLog) checkedGeneration() {
-	set := state.SetGeneration{Group: "checked", By: someone}
+	set := groupstate.SetGeneration{Group: "checked", By: someone}
 	set.Generation = 1
-	set.Members = []state.KafkaMember{{ID: "m", Principal: someone}}
+	set.Members = []groupstate.KafkaMember{{ID: "m", Principal: someone}}
 
-	l.do(state.Encode(&state.SetCheckedGeneration{SetGeneration: set, CheckedMs: firstEntryMs}))
+	l.do(state.Encode(&groupstate.SetCheckedGeneration{SetGeneration: set, CheckedMs: firstEntryMs}))
 }
 
 // prunedGroup prunes a group with its topic, and lets another identity restore both. In the second round, the staged
 // group names its earlier importer.
 func (l *commandLog) prunedGroup() {
 	l.do(state.Encode(&state.CreateTopic{Name: "pruned", By: someone}))
-	l.do(state.Encode(&state.CreateGroup{Name: "pruned", By: someone,
-		Spec: state.GroupSpec{Topics: []string{"pruned"}, DeadLetter: "dead"}}))
+	l.do(state.Encode(&groupstate.CreateGroup{Name: "pruned", By: someone,
+		Spec: protocol.GroupSpec{Topics: []string{"pruned"}, DeadLetter: "dead"}}))
 
 	for _, by := range []string{someone + "2", someone + "3"} {
 		source := l.machine.View()
 		t, _ := source.Topic("pruned")
 		l.do(state.Encode(&state.DeleteTopic{Name: t.Name, By: by}))
-		l.do(state.Encode(&state.PruneGroup{DeleteGroup: state.DeleteGroup{Name: "pruned", By: by}}))
+		l.do(state.Encode(&state.PruneGroup{DeleteGroup: groupstate.DeleteGroup{Name: "pruned", By: by}}))
 
-		id := l.do(state.Encode(&state.BeginImport{Name: t.Name, Spec: t.Spec, Ranges: []state.OffsetRange{{}},
-			CreatedMs: t.CreatedMs, Source: state.ImportSource{Topic: t.Name}, By: by})).Incarnation
+		id := l.do(state.Encode(&state.BeginImport{Name: t.Name, Spec: t.Spec, Ranges: []topic.OffsetRange{{}},
+			CreatedMs: t.CreatedMs, Source: importstate.ImportSource{Topic: t.Name}, By: by})).Incarnation
 		for i, piece := range source.ExportPositions(t, nil, "pruned") {
-			l.do(state.Encode(&state.StagePositions{Import: id, Number: uint64(i), Chunk: piece, By: by}))
+			l.do(state.Encode(&groupstate.StagePositions{Import: id, Number: uint64(i), Chunk: piece, By: by}))
 		}
 
-		placement := must(l.machine.View().PlanRestoredOffsets(id, t.Name, func(topic.Name) bool { return true }))
+		placement := must(l.machine.View().PlanRestoredOffsets(id, t.Name, apply.MemoryBytesFull,
+			func(topic.Name) bool { return true }))
 		l.do(state.Encode(&state.EndImport{ID: id, Spec: t.Spec, By: by, Terms: placement.Terms}))
 	}
 
@@ -485,21 +511,22 @@ func (l *commandLog) imports() {
 	queue, _ := source.Topic("jobs")
 	l.do(state.Encode(&state.DeleteTopic{Name: "jobs", By: someone}))
 
-	begin := state.BeginImport{Name: "jobs", Spec: queue.Spec, Ranges: []state.OffsetRange{{From: 3, End: 4}},
+	begin := state.BeginImport{Name: "jobs", Spec: queue.Spec, Ranges: []topic.OffsetRange{{From: 3, End: 4}},
 		CreatedMs: queue.CreatedMs, By: someone, TopicsMax: 10, PartitionsMax: 1000,
-		Source: state.ImportSource{Cluster: "one", Index: source.Applied(), Chain: 7, Topic: "jobs",
+		Source: importstate.ImportSource{Cluster: "one", Index: source.Applied(), Chain: 7, Topic: "jobs",
 			Incarnation: queue.Incarnation}}
 	id := l.do(state.Encode(&begin)).Incarnation
 
 	record := batch.AppendRecord(nil, &batch.Record{Body: []byte("body")})
 	stored := batch.Append(nil, &batch.Meta{BaseOffset: 3, Count: 1, TimeMs: firstEntryMs}, record)
 	l.do(state.Encode(&state.AppendImport{ID: id, Batches: stored, By: someone, SPKI: [32]byte{4}, PolicyVersion: 1,
-		Linked: []state.GroupID{999}}))
+		Linked: []topic.GroupID{999}}))
 	for i, piece := range source.ExportPositions(queue, nil) {
-		l.do(state.Encode(&state.StagePositions{Import: id, Number: uint64(i), Chunk: piece, By: someone}))
+		l.do(state.Encode(&groupstate.StagePositions{Import: id, Number: uint64(i), Chunk: piece, By: someone}))
 	}
 
-	placement := must(l.machine.View().PlanRestoredOffsets(id, "jobs", func(topic.Name) bool { return true }))
+	placement := must(l.machine.View().PlanRestoredOffsets(id, "jobs", apply.MemoryBytesFull,
+		func(topic.Name) bool { return true }))
 	l.do(state.Encode(&state.EndImport{ID: id, Spec: queue.Spec, By: someone, Terms: placement.Terms}))
 
 	begin.Name = "copy"

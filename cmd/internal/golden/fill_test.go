@@ -9,6 +9,11 @@ import (
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/certstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
@@ -22,12 +27,14 @@ func smallBody(i int) []byte { return fmt.Appendf(nil, "body %085d", i) }
 // numbered returns the command that publishes record i of fullTopic.
 func (s *site) numbered(i int) []byte {
 	found, _ := s.Replica.View().Topic(fullTopic)
-	return state.AppendPublish(nil, &state.Publish{Producer: [16]byte{1}, Principal: "spiffe://test.example/client/golden",
-		Batches: []state.PublishBatch{{Partition: found.Partitions[0], Sequence: uint64(i), Info: batch.Info{Count: 1},
+	return state.AppendPublish(nil, &producerstate.Publish{Producer: [16]byte{1},
+		Principal: "spiffe://test.example/client/golden",
+		Batches: []producerstate.PublishBatch{{Partition: found.Partitions[0], Sequence: uint64(i),
+			Info:    batch.Info{Count: 1},
 			Records: batch.AppendRecord(nil, &batch.Record{Body: smallBody(i)})}}})
 }
 
-func (s *site) do(cmd []byte) state.Result {
+func (s *site) do(cmd []byte) apply.Result {
 	s.t.Helper()
 	r, _, err := s.Replica.ProposeAndWait(s.t.Context(), cmd)
 	if err != nil || !r.Status.Done() {
@@ -40,7 +47,7 @@ func (s *site) do(cmd []byte) state.Result {
 func (s *site) takesMore() {
 	found, _ := s.Replica.View().Topic(fullTopic)
 	end := s.Log.NextOffset(found.Partitions[0])
-	for at, want := range []state.Status{state.StatusDuplicate, state.StatusOK} {
+	for at, want := range []apply.Status{apply.StatusDuplicate, apply.StatusOK} {
 		offset := end - 1 + topic.Offset(at)
 		if r := s.do(s.numbered(int(offset))); r.Status != want || r.Offset != offset {
 			s.t.Errorf("record %d: %+v, want %v", offset, r, want)
@@ -96,11 +103,11 @@ func (s *site) fill(prefix string) {
 		must(s.c.Schedule(ctx, prefix+".later", client.Record{Body: fmt.Append(nil, delay)}, client.Delay(delay)))
 	}
 	s.useKafka(prefix)
-	s.do(state.Encode(&state.CreateToken{Token: state.Token{Hash: enrolmentToken().Hash(),
+	s.do(state.Encode(&certstate.CreateToken{Token: certstate.Token{Hash: enrolmentToken().Hash(),
 		Principal: "spiffe://test.example/client/new", ExpiresMs: readAt.Add(time.Hour).UnixMilli()}}))
-	s.do(state.Encode(&state.Revoke{By: "golden",
-		Entry: state.Revocation{Kind: state.RevokeIdentity, Value: "spiffe://td/client/" + prefix, Reason: "lost"}}))
-	s.do(state.Encode(&state.RemoveMember{Node: prefix}))
+	s.do(state.Encode(&certstate.Revoke{By: "golden",
+		Entry: certstate.Revocation{Kind: protocol.RevokeIdentity, Value: "spiffe://td/client/" + prefix, Reason: "lost"}}))
+	s.do(state.Encode(&memberstate.RemoveMember{Node: prefix}))
 	time.Sleep(2 * time.Second) // until the first scheduled record is published
 }
 

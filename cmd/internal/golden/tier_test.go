@@ -16,6 +16,8 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/storage/bucket"
@@ -55,7 +57,7 @@ func (s *site) await(what string, ok func() bool) {
 	})
 }
 
-func (s *site) tieredPartition() state.Partition {
+func (s *site) tieredPartition() topicstate.Partition {
 	view := s.Replica.View()
 	found, _ := view.Topic(tieredTopic)
 	p, _ := view.Partition(found.Partitions[0])
@@ -111,7 +113,7 @@ func checkTier(t *testing.T, file string) {
 
 	// With fewer links in the state, those in the bucket are needed.
 	p.Tier = p.Tier.Thinned(tierObjects / 2)
-	found := map[state.TierObject]bool{}
+	found := map[tierstate.TierObject]bool{}
 	if err := g.Replica.Records().Store.Objects(t.Context(), &p, found); err != nil || len(found) != tierObjects {
 		t.Errorf("the links lead to %d objects: %v", len(found), err)
 	}

@@ -9,19 +9,19 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 )
 
 // AddMinEpoch adds the flag --min-epoch.
-func AddMinEpoch(c *cobra.Command, epoch *state.Epoch) {
+func AddMinEpoch(c *cobra.Command, epoch *timeline.Epoch) {
 	c.Flags().Func("min-epoch", "give Kafka clients at least this leader `epoch`; the default follows the clock",
 		func(text string) error {
 			n, err := strconv.ParseUint(text, 10, 32)
-			if err != nil || n > uint64(state.RecoverEpochMax) {
-				return fmt.Errorf("it must be a number up to %d", state.RecoverEpochMax)
+			if err != nil || n > uint64(timeline.RecoverEpochMax) {
+				return fmt.Errorf("it must be a number up to %d", timeline.RecoverEpochMax)
 			}
-			*epoch = state.Epoch(n)
+			*epoch = timeline.Epoch(n)
 			return nil
 		})
 }

@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
 	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -238,7 +238,7 @@ func (s *Site) Metric(name string) float64 {
 }
 
 // Writer returns the ID in the names of the leader's objects. Anybody who lists the bucket knows it.
-func (s *Site) Writer() state.WriterID { return s.AwaitLeader().Replica.View().Writers().Current() }
+func (s *Site) Writer() tierstate.WriterID { return s.AwaitLeader().Replica.View().Writers().Current() }
 
 // Forge puts empty objects into the bucket, which restores are told to ignore.
 func (s *Site) Forge(names ...string) {

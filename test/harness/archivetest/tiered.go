@@ -19,6 +19,9 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity/identitytest"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -54,7 +57,7 @@ func StartTiered(t *testing.T, nodes int) TieredSite {
 func (s TieredSite) View() *state.View { return s.AwaitLeader().Replica.View() }
 
 // Partition returns the only partition of a topic.
-func (s TieredSite) Partition(name string) state.Partition {
+func (s TieredSite) Partition(name string) topicstate.Partition {
 	s.T.Helper()
 	view := s.View()
 	found, ok := view.Topic(topic.Name(name))
@@ -88,7 +91,7 @@ func (s TieredSite) Alter(name string, spec client.TopicSpec, reset ...string) {
 }
 
 // Propose commits a command, which must succeed.
-func (s TieredSite) Propose(cmd []byte) state.Result {
+func (s TieredSite) Propose(cmd []byte) apply.Result {
 	s.T.Helper()
 	r, _, err := s.AwaitLeader().Replica.ProposeAndWait(s.T.Context(), cmd)
 	s.Check(err)
@@ -101,7 +104,7 @@ func (s TieredSite) Propose(cmd []byte) state.Result {
 // Purge deletes the records of a topic below low.
 func (s TieredSite) Purge(name string, low topic.Offset) {
 	s.T.Helper()
-	s.Propose(state.Encode(&state.Trim{Offsets: []state.LowOffset{{Partition: s.Partition(name).ID, Low: low}}}))
+	s.Propose(state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: s.Partition(name).ID, Low: low}}}))
 }
 
 // Remove deletes a topic.
@@ -169,7 +172,7 @@ func (s TieredSite) StoredBytes(name string) (total uint64) {
 	s.T.Helper()
 	p := s.Partition(name)
 	damage, err := s.store(s.View()).CheckPartition(s.T.Context(), &p, tier.CheckOptions{Reads: tier.ReadAll,
-		Done: func(_ state.OffsetRange, bytes uint64, _ bool) { total += bytes }})
+		Done: func(_ topic.OffsetRange, bytes uint64, _ bool) { total += bytes }})
 	if err != nil || len(damage) > 0 {
 		s.T.Fatalf("topic %s has the damage %v: %v", name, damage, err)
 	}
@@ -242,7 +245,7 @@ func (s TieredSite) AwaitAdvice(text string) {
 func (s TieredSite) Needed(view *state.View) (names []string) {
 	store := s.store(view)
 	for p := range view.Partitions() {
-		objects := map[state.TierObject]bool{}
+		objects := map[tierstate.TierObject]bool{}
 		if p.Tier == nil {
 			continue
 		} else if err := store.Objects(context.Background(), p, objects); err != nil {

@@ -10,6 +10,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -17,9 +20,9 @@ import (
 // CreateTopic makes a topic and returns its first partition.
 func CreateTopic(t testing.TB, g *cluster.Replica, name topic.Name) topic.PartitionID {
 	t.Helper()
-	cmd := state.Encode(&state.CreateTopic{Name: name, Spec: state.Spec{Partitions: 1}, By: "test"})
+	cmd := state.Encode(&state.CreateTopic{Name: name, Spec: protocol.TopicSpec{Partitions: 1}, By: "test"})
 	r, _, err := g.ProposeAndWait(t.Context(), cmd)
-	if err != nil || r.Status != state.StatusOK {
+	if err != nil || r.Status != apply.StatusOK {
 		t.Fatalf("create topic: %+v, %v", r, err)
 	}
 	return r.Topic.Partitions[0]
@@ -35,8 +38,8 @@ func Publish(p topic.PartitionID, producer byte, sequence uint64, bodies ...[]by
 	if err != nil {
 		panic(err)
 	}
-	return state.AppendPublish(nil, &state.Publish{Producer: [16]byte{producer}, Principal: "spiffe://td/client/a",
-		Batches: []state.PublishBatch{{Partition: p, Sequence: sequence, Info: info, Records: blob}}})
+	return state.AppendPublish(nil, &producerstate.Publish{Producer: [16]byte{producer}, Principal: "spiffe://td/client/a",
+		Batches: []producerstate.PublishBatch{{Partition: p, Sequence: sequence, Info: info, Records: blob}}})
 }
 
 // Slowest starts writes one after the other, evenly within a round trip, and returns the time of the slowest.

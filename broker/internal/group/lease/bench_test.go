@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -14,10 +14,10 @@ import (
 func BenchmarkTable(b *testing.B) {
 	const others, window, turn = 7, 1000, 100
 	table := lease.New(time.Hour, 0)
-	cursor := new(state.Cursor)
+	cursor := new(groupstate.Cursor)
 	part := topic.PartitionID(1)
 	now := time.Now()
-	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return cursor, 1 << 40, true }
+	source := func(topic.PartitionID) (*groupstate.Cursor, topic.Offset, bool) { return cursor, 1 << 40, true }
 	may := func(topic.PartitionID) bool { return true }
 	table.SetPartitions([][]topic.PartitionID{{part}}, source)
 	for m := range others {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -15,11 +15,11 @@ type giveBackTest struct {
 	now     time.Time
 	member  lease.Taker
 	ends    map[topic.PartitionID]topic.Offset
-	cursor  state.Cursor // of the partition urgent
-	intact  topic.Offset // the first offset that is given back
-	hidden  topic.Offset // the offset after the last one that is given back
-	reached topic.Offset // the offset after the highest one that was given back
-	stopped bool         // the table has told that a partition is at its limit
+	cursor  groupstate.Cursor // of the partition urgent
+	intact  topic.Offset      // the first offset that is given back
+	hidden  topic.Offset      // the offset after the last one that is given back
+	reached topic.Offset      // the offset after the highest one that was given back
+	stopped bool              // the table has told that a partition is at its limit
 
 	spareBytes int // the memory that the table may use
 }
@@ -38,11 +38,11 @@ func newGiveBackTest(hidden topic.Offset, room int) *giveBackTest {
 	return g
 }
 
-func (g *giveBackTest) source(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) {
+func (g *giveBackTest) source(id topic.PartitionID) (*groupstate.Cursor, topic.Offset, bool) {
 	if id == urgent {
 		return &g.cursor, g.ends[id], true
 	}
-	return &state.Cursor{}, g.ends[id], true
+	return &groupstate.Cursor{}, g.ends[id], true
 }
 
 func (g *giveBackTest) publish(id topic.PartitionID) {

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -134,7 +134,7 @@ func (t *Table) Wake(id topic.PartitionID) {
 
 // syncWithCursor brings a partition up to date with the replicated state. It advances to the ack floor, and queues the
 // pending replays that lie below p.next.
-func (t *Table) syncWithCursor(p *partition, cursor *state.Cursor) {
+func (t *Table) syncWithCursor(p *partition, cursor *groupstate.Cursor) {
 	// Replays below from were queued by an earlier call, unless new replays were requested since.
 	from := p.next
 	t.advance(p, cursor.AckFloor)

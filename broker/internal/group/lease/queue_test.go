@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -15,7 +15,9 @@ import (
 func TestKeyOrderAhead(t *testing.T) {
 	now, m := time.UnixMilli(1), lease.Member{1}
 	table := lease.NewScanning(time.Minute, 0)
-	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, 1 << 40, true }
+	source := func(topic.PartitionID) (*groupstate.Cursor, topic.Offset, bool) {
+		return &groupstate.Cursor{}, 1 << 40, true
+	}
 	table.SetPartitions([][]topic.PartitionID{{1}, {2}}, source)
 	hot := slices.Repeat([]lease.Scanned{{Key: table.OrderKeyOf(1, "", []byte("hot"))}}, 1_000)
 	only := func(id topic.PartitionID) func(topic.PartitionID) bool {
@@ -51,9 +53,9 @@ func TestKeyOrderAhead(t *testing.T) {
 func TestIdlePartitionsCostNothing(t *testing.T) {
 	looks := func(partitions int) (n int) {
 		table, ends := lease.New(time.Minute, 0), map[topic.PartitionID]topic.Offset{}
-		source := func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) {
+		source := func(id topic.PartitionID) (*groupstate.Cursor, topic.Offset, bool) {
 			n++
-			return &state.Cursor{}, ends[id], true
+			return &groupstate.Cursor{}, ends[id], true
 		}
 
 		var lists [][]topic.PartitionID

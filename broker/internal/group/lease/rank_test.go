@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -20,7 +20,9 @@ func rankUrgentFirst(table *lease.Table, source lease.Source) {
 
 // unsettledUpTo is a source whose partitions end where the map says, also after it has changed.
 func unsettledUpTo(ends map[topic.PartitionID]topic.Offset) lease.Source {
-	return func(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, ends[id], true }
+	return func(id topic.PartitionID) (*groupstate.Cursor, topic.Offset, bool) {
+		return &groupstate.Cursor{}, ends[id], true
+	}
 }
 
 // withDoomedMember returns a table with ranks, in which a member holds two records. crash turns them into suspects that
@@ -91,7 +93,7 @@ func TestLowerRanksWaitForAScanUnlessItIsStuck(t *testing.T) {
 }
 
 func TestLowerRanksDoNotOvertakeAfterAnElection(t *testing.T) {
-	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, 2, true }
+	source := func(topic.PartitionID) (*groupstate.Cursor, topic.Offset, bool) { return &groupstate.Cursor{}, 2, true }
 	table := lease.New(ackWait, 0)
 	table.Withhold(func(topic.PartitionID) topic.Offset { return 1 })
 	rankUrgentFirst(table, source)

@@ -7,7 +7,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/internal/offsetmap"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -30,7 +30,7 @@ type Range struct {
 
 // Source returns the group's cursor in a partition, and the end of the partition. ok is false if the partition was
 // deleted.
-type Source func(topic.PartitionID) (c *state.Cursor, end topic.Offset, ok bool)
+type Source func(topic.PartitionID) (c *groupstate.Cursor, end topic.Offset, ok bool)
 
 // heldRecord is the lease of one record.
 type heldRecord struct {
@@ -370,7 +370,7 @@ const (
 // Settle checks a member's settlement of one delivery. If the verdict is Accepted, the record is settling, and the
 // caller must propose the settlement. A settlement that arrives after its lease has expired still counts while nobody
 // holds the record.
-func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, cursor *state.Cursor) Verdict {
+func (t *Table) Settle(now time.Time, m Member, r Record, attempt uint64, cursor *groupstate.Cursor) Verdict {
 	t.now = now
 	h := t.heldAt(r)
 	switch {
@@ -413,7 +413,7 @@ func (t *Table) WasLeased(m Member, r Record, attempt uint64) bool {
 
 // maySettleLate reports whether a member may settle a record that nobody holds. For a delivery that is older than this
 // table, the state does not say which member got it, so any member may (docs/internals/groups.md).
-func (t *Table) maySettleLate(m Member, r Record, attempt uint64, cursor *state.Cursor) bool {
+func (t *Table) maySettleLate(m Member, r Record, attempt uint64, cursor *groupstate.Cursor) bool {
 	if last, known := t.lastDelivery[r]; known {
 		return last.member == m && attempt <= last.attempt
 	}

@@ -9,6 +9,10 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -51,9 +55,9 @@ type delivery struct {
 
 const ackWait = 30 * time.Second
 
-func (f *fixture) apply(cmd []byte) state.Result {
+func (f *fixture) apply(cmd []byte) apply.Result {
 	f.index++
-	var e state.Effects
+	var e apply.Effects
 	if err := f.m.Apply(f.index, state.AppendCommand(state.AppendEntryHeader(nil, f.now.UnixMilli()), cmd),
 		&e); err != nil {
 		f.t.Fatal(err)
@@ -61,7 +65,7 @@ func (f *fixture) apply(cmd []byte) state.Result {
 	return e.Results[0]
 }
 
-func (f *fixture) source(id topic.PartitionID) (*state.Cursor, topic.Offset, bool) {
+func (f *fixture) source(id topic.PartitionID) (*groupstate.Cursor, topic.Offset, bool) {
 	cursor, ok := f.m.View().Cursor(1, id)
 	if !ok {
 		return nil, 0, false
@@ -70,29 +74,29 @@ func (f *fixture) source(id topic.PartitionID) (*state.Cursor, topic.Offset, boo
 	return cursor, p.Next, true
 }
 
-func (f *fixture) cursor() *state.Cursor {
+func (f *fixture) cursor() *groupstate.Cursor {
 	cursor, _, _ := f.source(f.part)
 	return cursor
 }
 
 // settle proposes one settlement and tells the table.
-func (f *fixture) settle(r lease.Record, op state.SettleOp, attempt, delayMs uint64) {
-	s := state.Settlement{Op: op, Partition: r.Partition, Offset: r.Offset, Count: 1, Attempt: attempt,
+func (f *fixture) settle(r lease.Record, op groupstate.SettleOp, attempt, delayMs uint64) {
+	s := groupstate.Settlement{Op: op, Partition: r.Partition, Offset: r.Offset, Count: 1, Attempt: attempt,
 		DelayMs: delayMs}
-	if op == state.SettleDead {
-		s.DeadLetter = &state.DeadLetter{Reason: "dead"}
+	if op == groupstate.SettleDead {
+		s.DeadLetter = &groupstate.DeadLetter{Reason: "dead"}
 	}
 	if res := f.apply(state.Encode(
-		&state.Settle{Group: "g", ID: 1, Items: []state.Settlement{s}})); res.Status != state.StatusOK {
+		&groupstate.Settle{Group: "g", ID: 1, Items: []groupstate.Settlement{s}})); res.Status != apply.StatusOK {
 		f.t.Fatalf("%+v", res)
 	}
 
 	var due time.Time
-	if op == state.SettleRetry {
+	if op == groupstate.SettleRetry {
 		due = f.now.Add(time.Duration(delayMs) * time.Millisecond)
 	}
 
-	if op == state.SettleRelease {
+	if op == groupstate.SettleRelease {
 		f.table.Return(r)
 		delete(f.has, r)
 	} else {
@@ -145,9 +149,10 @@ func checkLeases(t *testing.T, rules rules) {
 }
 
 func newFixture(rt *rapid.T, rules rules) *fixture {
-	w := &fixture{t: rt, rules: rules, m: state.New(state.Limits{}), now: time.UnixMilli(1_000_000), part: 1}
+	w := &fixture{t: rt, rules: rules, m: state.New(apply.Limits{}), now: time.UnixMilli(1_000_000), part: 1}
 	w.apply(state.Encode(&state.CreateTopic{Name: "t"}))
-	w.apply(state.Encode(&state.CreateGroup{Name: "g", Spec: state.GroupSpec{Topics: []string{"t"}, AckWait: ackWait}}))
+	w.apply(state.Encode(&groupstate.CreateGroup{Name: "g",
+		Spec: protocol.GroupSpec{Topics: []string{"t"}, AckWait: ackWait}}))
 	w.failover(rt)
 	return w
 }
@@ -164,8 +169,9 @@ func (f *fixture) publish(rt *rapid.T) {
 		f.keys = append(f.keys, key)
 	}
 	_, end, _ := f.source(f.part)
-	f.apply(state.AppendPublish(nil, &state.Publish{Principal: "p", Batches: []state.PublishBatch{{Partition: f.part,
-		Sequence: uint64(end), Info: batch.Info{Count: uint32(n)}, Records: b}}}))
+	f.apply(state.AppendPublish(nil, &producerstate.Publish{Principal: "p",
+		Batches: []producerstate.PublishBatch{{Partition: f.part,
+			Sequence: uint64(end), Info: batch.Info{Count: uint32(n)}, Records: b}}}))
 	f.table.Wake(f.part)
 }
 
@@ -229,7 +235,7 @@ func (f *fixture) look(times, n int) {
 				scanned = append(scanned, lease.Scanned{Key: lease.Unordered})
 			default:
 				scanned = append(scanned, lease.Scanned{Key: lease.Skipped})
-				f.settle(lease.Record{Partition: r.Partition, Offset: r.Offset + topic.Offset(i)}, state.SettleAck, 0,
+				f.settle(lease.Record{Partition: r.Partition, Offset: r.Offset + topic.Offset(i)}, groupstate.SettleAck, 0,
 					0)
 			}
 		}
@@ -284,9 +290,10 @@ func (f *fixture) settleDelivery(rt *rapid.T) {
 		d.answered = true
 		f.has[r] = d
 
-		op, delay := rapid.SampledFrom([]state.SettleOp{state.SettleAck, state.SettleRetry, state.SettleDead}).Draw(rt,
+		op, delay := rapid.SampledFrom([]groupstate.SettleOp{groupstate.SettleAck, groupstate.SettleRetry,
+			groupstate.SettleDead}).Draw(rt,
 			"op"), uint64(0)
-		if op == state.SettleRetry {
+		if op == groupstate.SettleRetry {
 			delay = rapid.Uint64Range(0, 50_000).Draw(rt, "delay")
 		}
 		f.going[r] = true
@@ -299,12 +306,12 @@ func (f *fixture) settleDelivery(rt *rapid.T) {
 
 // replay redelivers parked records.
 func (f *fixture) replay(rt *rapid.T) {
-	c := state.ReplayDead{Group: "g", ID: 1}
+	c := groupstate.ReplayDead{Group: "g", ID: 1}
 	for at := range f.cursor().Parked() {
-		c.Items = append(c.Items, state.ReplayItem{Record: state.Position{Partition: f.part, Offset: at}})
+		c.Items = append(c.Items, groupstate.ReplayItem{Record: topic.Position{Partition: f.part, Offset: at}})
 		delete(f.has, lease.Record{Partition: f.part, Offset: at}) // earlier deliveries no longer count
 	}
-	if res := f.apply(state.Encode(&c)); res.Status != state.StatusOK ||
+	if res := f.apply(state.Encode(&c)); res.Status != apply.StatusOK ||
 		res.Count != uint64(len(c.Items)) {
 		rt.Fatalf("replay %d records: %+v", len(c.Items), res)
 	}
@@ -375,9 +382,9 @@ func (f *fixture) lose(rt *rapid.T) {
 
 func (f *fixture) end(list []lease.Ended) {
 	for _, e := range list {
-		op := state.SettleRelease
+		op := groupstate.SettleRelease
 		if e.Counts {
-			op = state.SettleRetry
+			op = groupstate.SettleRetry
 		}
 		f.settle(e.Record, op, e.Attempt, 0)
 	}
@@ -440,7 +447,7 @@ func (f *fixture) finish() {
 		f.look(100, 100)
 		for _, g := range f.takeFor(7, 100) {
 			for i := range g.Count {
-				f.settle(lease.Record{Partition: g.Partition, Offset: g.Offset + topic.Offset(i)}, state.SettleAck,
+				f.settle(lease.Record{Partition: g.Partition, Offset: g.Offset + topic.Offset(i)}, groupstate.SettleAck,
 					g.Attempt, 0)
 			}
 		}
@@ -471,7 +478,7 @@ func TestLateNack(t *testing.T) {
 				again[0].Record == g.Record {
 				rt.Fatalf("record %d is being settled and given to another", g.Offset)
 			}
-			w.settle(g.Record, state.SettleRetry, g.Attempt, 0)
+			w.settle(g.Record, groupstate.SettleRetry, g.Attempt, 0)
 		}
 
 		w.finish()
@@ -500,7 +507,7 @@ func TestRefusalsDoNotBlockTheOldestRecords(t *testing.T) {
 			if len(got) == 0 || got[0].Offset != want {
 				rt.Fatalf("got %v, want record %d", got, want)
 			}
-			w.settle(got[0].Record, state.SettleAck, 1, 0)
+			w.settle(got[0].Record, groupstate.SettleAck, 1, 0)
 		}
 	})
 }

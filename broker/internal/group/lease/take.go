@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -237,7 +237,7 @@ func (t *takeCall) nextDue(from *waitingHeap) (_ waitingRecord, attempt uint64, 
 }
 
 // dueOf returns when a record can be delivered again.
-func (t *Table) dueOf(a *state.Attempt) time.Time {
+func (t *Table) dueOf(a *groupstate.Attempt) time.Time {
 	if t.LocalTime == nil || a.DueMs == 0 {
 		return time.UnixMilli(a.DueMs)
 	}
@@ -247,7 +247,7 @@ func (t *Table) dueOf(a *state.Attempt) time.Time {
 // unread is a partition with new records.
 type unread struct {
 	*partition
-	cursor         *state.Cursor
+	cursor         *groupstate.Cursor
 	end, scanBelow topic.Offset
 }
 

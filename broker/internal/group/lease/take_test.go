@@ -5,15 +5,15 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // With one record in flight, new records wait for a retry. If retention deletes it, the next Take must go on, because
 // nothing may cause another one.
 func TestDeletedRetryDoesNotDelayNewRecords(t *testing.T) {
-	cursor := &state.Cursor{}
-	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return cursor, 2, true }
+	cursor := &groupstate.Cursor{}
+	source := func(topic.PartitionID) (*groupstate.Cursor, topic.Offset, bool) { return cursor, 2, true }
 	member := lease.Taker{Name: lease.Member{1}, Room: 1, MayRead: func(topic.PartitionID) bool { return true }}
 	table := lease.New(ackWait, 1)
 	table.SetPartitions([][]topic.PartitionID{{1}}, source)
@@ -55,7 +55,9 @@ func TestRecordsAreDeliveredAloneOnlyAfterTheSecondCrash(t *testing.T) {
 // The state does not count a delivery whose settlement it refuses, so each one looks like the record's first.
 func TestRefusedRecordsDoNotStarveNewOnes(t *testing.T) {
 	const refused = 15
-	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, refused + 1, true }
+	source := func(topic.PartitionID) (*groupstate.Cursor, topic.Offset, bool) {
+		return &groupstate.Cursor{}, refused + 1, true
+	}
 	member := lease.Taker{Name: lease.Member{1}, Room: refused, MayRead: anywhere}
 	table := lease.New(ackWait, 0)
 	table.SetPartitions([][]topic.PartitionID{{1}}, source)
@@ -64,7 +66,7 @@ func TestRefusedRecordsDoNotStarveNewOnes(t *testing.T) {
 	die := func(offset topic.Offset) {
 		r := lease.Record{Partition: 1, Offset: offset}
 		now = now.Add(time.Second)
-		table.Settle(now, member.Name, r, 1, &state.Cursor{})
+		table.Settle(now, member.Name, r, 1, &groupstate.Cursor{})
 		table.Refuse(now, r)
 	}
 
@@ -87,7 +89,9 @@ func TestRefusedRecordsDoNotStarveNewOnes(t *testing.T) {
 
 func TestRecalledRetriesDoNotStarveNewRecords(t *testing.T) {
 	const failed = 15
-	source := func(topic.PartitionID) (*state.Cursor, topic.Offset, bool) { return &state.Cursor{}, failed + 1, true }
+	source := func(topic.PartitionID) (*groupstate.Cursor, topic.Offset, bool) {
+		return &groupstate.Cursor{}, failed + 1, true
+	}
 	member := lease.Taker{Name: lease.Member{1}, Room: 1, MayRead: anywhere}
 	table := lease.New(ackWait, 0)
 	table.SetPartitions([][]topic.PartitionID{{1}}, source)
@@ -101,7 +105,7 @@ func TestRecalledRetriesDoNotStarveNewRecords(t *testing.T) {
 
 	// The first retry uses up the share of all, and a recall takes the others out of the member's buffer.
 	now = now.Add(time.Second)
-	table.Settle(now, member.Name, lease.Record{Partition: 1}, 2, &state.Cursor{})
+	table.Settle(now, member.Name, lease.Record{Partition: 1}, 2, &groupstate.Cursor{})
 	table.Reconcile(member.Name, func(lease.Record, uint64) bool { return false }, true, time.Time{})
 
 	if got := table.Take(now, member, source); len(got) != 1 || got[0].Offset != failed {

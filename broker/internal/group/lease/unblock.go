@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -45,7 +45,7 @@ func (t *Table) Sweep(now time.Time, src Source) {
 		return
 	}
 
-	cursors := map[topic.PartitionID]*state.Cursor{} // After a trim, src makes a copy for each call.
+	cursors := map[topic.PartitionID]*groupstate.Cursor{} // After a trim, src makes a copy for each call.
 	forget := func(w waitingRecord) bool {
 		if cursors[w.Partition] == nil {
 			cursors[w.Partition], _, _ = src(w.Partition)

@@ -3,7 +3,7 @@ package lease
 import (
 	"time"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -27,7 +27,7 @@ func (t *Table) IsWithheld(r Record) bool {
 }
 
 // newPartition returns the position in a partition that the table has not read yet.
-func (t *Table) newPartition(id topic.PartitionID, cursor *state.Cursor) *partition {
+func (t *Table) newPartition(id topic.PartitionID, cursor *groupstate.Cursor) *partition {
 	p := &partition{id: id, rank: t.lowestRank(), next: cursor.AckFloor}
 	if t.Withholds() {
 		p.termStart = t.termStart(id)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -14,7 +14,7 @@ type lookup struct {
 	caller  *session.Access
 	current bool  // catchUp has run
 	behind  error // its result
-	byID    map[[16]byte]*state.Topic
+	byID    map[[16]byte]*topicstate.Topic
 }
 
 // catchUp waits, once, until this node has every change that was acknowledged before the request.
@@ -38,7 +38,7 @@ func (l *lookup) entries() (n int) {
 
 // named finds a topic by name, if the caller has the request's right on it. A node that cannot catch up still returns a
 // topic that it knows, but never claims that a topic does not exist.
-func (l *lookup) named(text string) (*state.Topic, error) {
+func (l *lookup) named(text string) (*topicstate.Topic, error) {
 	name, err := api.TopicName(text)
 	if err != nil {
 		return nil, err
@@ -56,7 +56,7 @@ func (l *lookup) named(text string) (*state.Topic, error) {
 
 // namedLatest is like named, but fails if the node cannot catch up with the leader, so that no change is based on an
 // outdated topic. It checks no further right.
-func (l *lookup) namedLatest(text string) (*state.Topic, error) {
+func (l *lookup) namedLatest(text string) (*topicstate.Topic, error) {
 	if err := l.catchUp(); err != nil {
 		return nil, err
 	}
@@ -64,10 +64,10 @@ func (l *lookup) namedLatest(text string) (*state.Topic, error) {
 }
 
 // withID is like named, for a topic id. A topic that the caller may not use is reported as unknown.
-func (l *lookup) withID(id [16]byte) (*state.Topic, error) {
+func (l *lookup) withID(id [16]byte) (*topicstate.Topic, error) {
 	err := l.catchUp()
 	if l.byID == nil {
-		l.byID = map[[16]byte]*state.Topic{}
+		l.byID = map[[16]byte]*topicstate.Topic{}
 		for t := range l.caller.Topics {
 			l.byID[api.TopicID(t.Incarnation)] = t
 		}
@@ -80,7 +80,7 @@ func (l *lookup) withID(id [16]byte) (*state.Topic, error) {
 }
 
 // checkPartition passes on the error of a lookup, or checks that its topic has a partition.
-func checkPartition(t *state.Topic, err error, partition int32) error {
+func checkPartition(t *topicstate.Topic, err error, partition int32) error {
 	if err == nil && (partition < 0 || int(partition) >= len(t.Partitions)) {
 		return errUnknownPartition
 	}

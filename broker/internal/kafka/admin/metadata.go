@@ -9,7 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -17,7 +17,7 @@ import (
 // found is a topic that a request names, or why there is none.
 type found struct {
 	asked *kmsg.MetadataRequestTopic
-	topic *state.Topic
+	topic *topicstate.Topic
 	err   error
 }
 
@@ -110,7 +110,7 @@ func findAsked(ctx context.Context, r *api.Request, l *lookup, q *kmsg.MetadataR
 }
 
 // autoCreate creates a topic if an auto_create rule of the policy covers it, and the caller may publish or manage.
-func autoCreate(ctx context.Context, r *api.Request, l *lookup, name string) (*state.Topic, error) {
+func autoCreate(ctx context.Context, r *api.Request, l *lookup, name string) (*topicstate.Topic, error) {
 	if !r.Caller().AutoCreates(topic.Name(name)) {
 		return nil, errUnknownTopic // clients ask again and again, and each try would be a line in the audit log
 	}

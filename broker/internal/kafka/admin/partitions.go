@@ -6,7 +6,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 )
 
 // Partitions says which leader and replicas Metadata names for partitions, with the nodes as they were when it was
@@ -39,7 +39,7 @@ func NewPartitions(r *api.Request) *Partitions {
 }
 
 // Describe returns one partition. The caller must not change its lists.
-func (p *Partitions) Describe(t *state.Topic, index int) kmsg.MetadataResponseTopicPartition {
+func (p *Partitions) Describe(t *topicstate.Topic, index int) kmsg.MetadataResponseTopicPartition {
 	asked, _ := placementAt(t.Spec, index)
 	described := p.narrow(asked.replicas(index, p.all.Replicas))
 	described.Partition = int32(index)
@@ -52,7 +52,7 @@ func (p *Partitions) Describe(t *state.Topic, index int) kmsg.MetadataResponseTo
 }
 
 // describeAll returns the partitions of a topic. A placement repeats, so later ones share the lists of the first ones.
-func (p *Partitions) describeAll(t *state.Topic) []kmsg.MetadataResponseTopicPartition {
+func (p *Partitions) describeAll(t *topicstate.Topic) []kmsg.MetadataResponseTopicPartition {
 	_, period := placementAt(t.Spec, 0)
 
 	list := make([]kmsg.MetadataResponseTopicPartition, len(t.Partitions))

@@ -10,7 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -91,7 +92,7 @@ func reassign(ctx context.Context, r *api.Request, q *kmsg.AlterPartitionAssignm
 }
 
 // place stores other replicas for some partitions of a topic.
-func place(ctx context.Context, r *api.Request, t *state.Topic, changes map[int32][]int32) error {
+func place(ctx context.Context, r *api.Request, t *topicstate.Topic, changes map[int32][]int32) error {
 	list := placementOf(t.Spec).list(len(t.Partitions), replicasOf(r.Caller(), r.Leader().ID))
 	same := true
 	for partition, replicas := range changes {
@@ -109,7 +110,7 @@ func place(ctx context.Context, r *api.Request, t *state.Topic, changes map[int3
 // replicasOf returns all nodes as replicas. The leader is the first, which Kafka calls the preferred one. One node of
 // each further zone follows, so that a replication factor covers as many zones as it can, as on Kafka.
 func replicasOf(c *session.Access, leader int32) []int32 {
-	var brokers []state.KafkaBroker
+	var brokers []memberstate.KafkaBroker
 	first := 0
 	for b := range c.KafkaBrokers {
 		if b.Number == leader {

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/setting"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -156,7 +156,7 @@ func deleteTopics(ctx context.Context, r *api.Request, q *kmsg.DeleteTopicsReque
 
 // deleteTopic deletes a topic by name or by id, and fills in the other one.
 func deleteTopic(ctx context.Context, r *api.Request, l *lookup, a *kmsg.DeleteTopicsResponseTopic) (err error) {
-	var t *state.Topic
+	var t *topicstate.Topic
 	if a.Topic == nil || a.TopicID != [16]byte{} {
 		t, err = l.withID(a.TopicID)
 	} else {

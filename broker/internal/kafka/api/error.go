@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -69,9 +69,9 @@ func Code(err error) int16 {
 		return UnknownServerError
 	case fail.Outcome() == protocol.OutcomeUnknown:
 		return NotEnoughReplicasAfterAppend
-	case fail.Status() == state.StatusNoProducer:
+	case fail.Status() == apply.StatusNoProducer:
 		return InvalidProducerIDMapping
-	case fail.Status() == state.StatusNoTransaction:
+	case fail.Status() == apply.StatusNoTransaction:
 		return InvalidTxnState
 	default:
 		return cmp.Or(codes[fail.Code()], UnknownServerError)

@@ -31,8 +31,8 @@ type Options struct {
 	// means the default.
 	ConsumerSessionTimeout time.Duration
 
-	// TransactionTimeoutMax is the longest timeout that a producer may ask for, at most state.TransactionTimeoutMax. Zero
-	// means the default.
+	// TransactionTimeoutMax is the longest timeout that a producer may ask for, at most txnstate.TransactionTimeoutMax.
+	// Zero means the default.
 	TransactionTimeoutMax time.Duration
 }
 

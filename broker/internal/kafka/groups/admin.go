@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -28,7 +28,7 @@ func describeGroups(_ context.Context, r *api.Request, q *kmsg.DescribeGroupsReq
 		}
 
 		// As on Kafka, this request knows only classic groups. Tools ask for the others with ConsumerGroupDescribe.
-		if d.Type == state.KafkaConsumerGroup {
+		if d.Type == groupstate.KafkaConsumerGroup {
 			d = kafkagroup.Description{Phase: kafkagroup.Dead}
 		}
 
@@ -64,7 +64,7 @@ func describeMembers(c *session.Access, d *kafkagroup.Description) (list []kmsg.
 		case m.Principal == string(c.Peer.Principal):
 			a.ProtocolMetadata = metadata
 			a.MemberAssignment = m.Assignment
-		case d.ProtocolType == state.ConsumerProtocol:
+		case d.ProtocolType == groupstate.ConsumerProtocol:
 			a.ProtocolMetadata, a.MemberAssignment = filterMetadata(metadata, hidden), filterAssignment(m.Assignment, hidden)
 		}
 

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup/assignor"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -58,7 +58,7 @@ func (c *consumerDescriber) fillGroup(answer *kmsg.ConsumerGroupDescribeResponse
 		return err
 	case d.Phase == kafkagroup.Dead:
 		return errNoGroup
-	case d.Type != state.KafkaConsumerGroup:
+	case d.Type != groupstate.KafkaConsumerGroup:
 		return errClassicGroup
 	}
 
@@ -80,7 +80,7 @@ func (c *consumerDescriber) fillGroup(answer *kmsg.ConsumerGroupDescribeResponse
 	return nil
 }
 
-func (c *consumerDescriber) member(g *kafkasession.Group, m *state.KafkaMember,
+func (c *consumerDescriber) member(g *kafkasession.Group, m *groupstate.KafkaMember,
 	target []topic.PartitionID) kmsg.ConsumerGroupDescribeResponseGroupMember {
 	const consumerMemberType = 1
 
@@ -131,7 +131,7 @@ func (c *consumerDescriber) assignment(g *kafkasession.Group, ids []topic.Partit
 }
 
 // ownedIDs returns the partitions of a member of the consumer protocol, including those that it must give up.
-func ownedIDs(m *state.KafkaMember) []topic.PartitionID {
+func ownedIDs(m *groupstate.KafkaMember) []topic.PartitionID {
 	ids := make([]topic.PartitionID, len(m.Owned))
 	for i, p := range m.Owned {
 		ids[i] = p.ID

@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 )
 
 func memberRef(id string, instanceID *string, generation int32) kafkagroup.MemberRef {
@@ -58,7 +58,7 @@ func joinOf(r *api.Request, q *kmsg.JoinGroupRequest) kafkagroup.Join {
 	j := kafkagroup.Join{ProtocolType: q.ProtocolType, TwoSteps: q.Version >= 4, SameInput: bytes.Equal}
 	j.SkipsAssignment = q.Version >= 9
 	j.InitialDelay = cmp.Or(r.Options.InitialRebalanceDelay, api.InitialRebalanceDelayDefault)
-	if q.ProtocolType == state.ConsumerProtocol {
+	if q.ProtocolType == groupstate.ConsumerProtocol {
 		j.SameInput = sameTopics
 	}
 
@@ -69,8 +69,8 @@ func joinOf(r *api.Request, q *kmsg.JoinGroupRequest) kafkagroup.Join {
 	j.RebalanceTimeoutMs = uint32(max(q.RebalanceTimeoutMillis, 0))
 
 	// One protocol beyond the limit is enough for the coordinator to refuse the join.
-	for _, p := range q.Protocols[:min(len(q.Protocols), state.KafkaProtocolsMax+1)] {
-		j.Protocols = append(j.Protocols, state.KafkaProtocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
+	for _, p := range q.Protocols[:min(len(q.Protocols), groupstate.KafkaProtocolsMax+1)] {
+		j.Protocols = append(j.Protocols, groupstate.KafkaProtocol{Name: p.Name, Metadata: bytes.Clone(p.Metadata)})
 	}
 	return j
 }
@@ -113,8 +113,8 @@ func leaveGroup(_ context.Context, r *api.Request, q *kmsg.LeaveGroupRequest, a 
 		a.ErrorCode = explain(r, err)
 	case q.Version < 3:
 		a.ErrorCode = explain(r, g.Leave(kafkagroup.MemberRef{ID: q.MemberID}))
-	case len(q.Members) > state.KafkaMembersMax:
-		a.ErrorCode = r.Explain(api.InvalidRequest, fmt.Errorf("a group has at most %d members", state.KafkaMembersMax))
+	case len(q.Members) > groupstate.KafkaMembersMax:
+		a.ErrorCode = r.Explain(api.InvalidRequest, fmt.Errorf("a group has at most %d members", groupstate.KafkaMembersMax))
 	default:
 		a.Members, a.ErrorCode = leaveAll(r, g, q.Members)
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 var (
 	errNoPartition  = api.Errorf(api.UnknownTopicOrPartition, "the topic or the partition does not exist")
 	errMetadataSize = api.Errorf(api.OffsetMetadataTooLarge, "an offset can have %d bytes of metadata",
-		state.KafkaMetadataBytesMax)
+		groupstate.KafkaMetadataBytesMax)
 
 	errRemovedTopic = api.Errorf(api.UnknownTopicOrPartition,
 		"the offset may be from a removed topic of this name; commit once the new partition is assigned")
@@ -39,7 +39,7 @@ func offsetCommit(ctx context.Context, r *api.Request, q *kmsg.OffsetCommitReque
 	defer turn.End()
 
 	_, err := paceMetadata(ctx, r, q)
-	commit(r, q, a, err, func(g *kafkasession.Group, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+	commit(r, q, a, err, func(g *kafkasession.Group, m kafkagroup.MemberRef, offsets []groupstate.CommittedOffset) error {
 		if q.Version < 9 && g.HasConsumer(m.ID) {
 			return errCommitVersion
 		}
@@ -81,7 +81,7 @@ func txnOffsetCommit(ctx context.Context, r *api.Request, q *kmsg.TxnOffsetCommi
 	}
 
 	commit(r, plain, &answer, refusal,
-		func(g *kafkasession.Group, m kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+		func(g *kafkasession.Group, m kafkagroup.MemberRef, offsets []groupstate.CommittedOffset) error {
 			err := t.Commit(g, m, offsets, q.Version >= 5)
 			if q.Version >= 4 {
 				return api.Abortable(err)
@@ -103,7 +103,7 @@ func paceMetadata(ctx context.Context, r *api.Request, q *kmsg.OffsetCommitReque
 	bytes := 0
 	for _, t := range q.Topics {
 		for _, p := range t.Partitions {
-			stored := min(len(text(p.Metadata)), state.KafkaMetadataBytesMax)
+			stored := min(len(text(p.Metadata)), groupstate.KafkaMetadataBytesMax)
 			bytes += max(stored-kafkasession.FreeMetadataBytes, 0)
 		}
 	}
@@ -115,7 +115,7 @@ func paceMetadata(ctx context.Context, r *api.Request, q *kmsg.OffsetCommitReque
 // stored in several commands. If one fails, all valid partitions get its error, although earlier commands have taken
 // effect.
 func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse, err error,
-	store func(*kafkasession.Group, kafkagroup.MemberRef, []state.CommittedOffset) error) {
+	store func(*kafkasession.Group, kafkagroup.MemberRef, []groupstate.CommittedOffset) error) {
 	a.Topics = make([]kmsg.OffsetCommitResponseTopic, len(q.Topics))
 	for i, t := range q.Topics {
 		a.Topics[i].Topic = t.Topic
@@ -127,7 +127,7 @@ func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitRes
 		g, err = kafkasession.OpenGroup(r.Caller(), q.Group)
 	}
 
-	storeAll := func(ref kafkagroup.MemberRef, offsets []state.CommittedOffset) error {
+	storeAll := func(ref kafkagroup.MemberRef, offsets []groupstate.CommittedOffset) error {
 		for some := range slices.Chunk(offsets, offsetsAtOnce) {
 			if err := store(g, ref, some); err != nil {
 				return err
@@ -169,8 +169,8 @@ func commit(r *api.Request, q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitRes
 
 // checkOffsets returns the offsets that can be committed, and writes the errors of the others into the answer.
 func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitRequest,
-	a *kmsg.OffsetCommitResponse) (offsets []state.CommittedOffset) {
-	ttlMs := uint64(min(max(q.RetentionTimeMillis, 0), state.DelayMsMax))
+	a *kmsg.OffsetCommitResponse) (offsets []groupstate.CommittedOffset) {
+	ttlMs := uint64(min(max(q.RetentionTimeMillis, 0), groupstate.DelayMsMax))
 	meansRemoved := g.MeansRemovedTopic(q.MemberID)
 
 	for i, t := range q.Topics {
@@ -185,7 +185,7 @@ func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitReq
 				answer.ErrorCode = explain(r, errNoPartition)
 			case meansRemoved(ids[p.Partition]):
 				answer.ErrorCode = explain(r, errRemovedTopic)
-			case len(text(p.Metadata)) > state.KafkaMetadataBytesMax:
+			case len(text(p.Metadata)) > groupstate.KafkaMetadataBytesMax:
 				answer.ErrorCode = explain(r, errMetadataSize)
 			default:
 				id := ids[p.Partition]
@@ -195,7 +195,7 @@ func checkOffsets(r *api.Request, g *kafkasession.Group, q *kmsg.OffsetCommitReq
 					continue
 				}
 				offsets = append(offsets,
-					state.CommittedOffset{Partition: id, Offset: offset, Metadata: []byte(text(p.Metadata)), TTLMs: ttlMs})
+					groupstate.CommittedOffset{Partition: id, Offset: offset, Metadata: []byte(text(p.Metadata)), TTLMs: ttlMs})
 			}
 		}
 	}

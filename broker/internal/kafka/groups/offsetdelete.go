@@ -8,7 +8,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -67,7 +67,8 @@ func usedTopics(g *kafkasession.Group, requested []kmsg.OffsetDeleteRequestTopic
 		return nil, err
 	case d.Phase == kafkagroup.Dead:
 		return nil, errNoGroup
-	case len(d.Members) > 0 && d.ProtocolType != state.ConsumerProtocol: // Only the metadata of consumers can be read.
+	case len(d.Members) > 0 && d.ProtocolType != groupstate.ConsumerProtocol:
+		// Only the metadata of consumers can be read.
 		return nil, errNotEmpty
 	}
 

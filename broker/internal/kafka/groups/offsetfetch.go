@@ -10,7 +10,8 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -121,7 +122,7 @@ func (r *offsetReader) askAgain(reason error) int16 {
 	return r.size.request.Explain(api.CoordinatorLoadInProgress, reason)
 }
 
-func (r *offsetReader) topic(g *kafkasession.Group, stored *state.KafkaGroup,
+func (r *offsetReader) topic(g *kafkasession.Group, stored *groupstate.KafkaGroup,
 	asked kmsg.OffsetFetchRequestGroupTopic) fetchedTopic {
 	ids, fail := g.VisiblePartitions(asked.Topic)
 	t := withoutOffsets(asked, api.Code(fail))
@@ -163,8 +164,8 @@ func (r *offsetReader) topic(g *kafkasession.Group, stored *state.KafkaGroup,
 	return t
 }
 
-func (r *offsetReader) allTopics(stored *state.KafkaGroup,
-	visible iter.Seq2[state.Partition, *state.CommittedOffset]) (topics []fetchedTopic) {
+func (r *offsetReader) allTopics(stored *groupstate.KafkaGroup,
+	visible iter.Seq2[topicstate.Partition, *groupstate.CommittedOffset]) (topics []fetchedTopic) {
 	index := map[topic.Name]int{}
 	for p, o := range visible {
 		if r.size.tooLarge() {
@@ -184,7 +185,7 @@ func (r *offsetReader) allTopics(stored *state.KafkaGroup,
 	return topics
 }
 
-func (r *offsetReader) partition(index int32, o *state.CommittedOffset) fetchedPartition {
+func (r *offsetReader) partition(index int32, o *groupstate.CommittedOffset) fetchedPartition {
 	const structBytes = 64
 	r.size.add(structBytes + len(o.Metadata))
 	return fetchedPartition{Partition: index, Offset: int64(o.Offset), LeaderEpoch: int32(r.caller.Epoch()),
@@ -192,7 +193,7 @@ func (r *offsetReader) partition(index int32, o *state.CommittedOffset) fetchedP
 }
 
 // refuseUnstable makes a client ask again (KIP-447), so that it does not process what a transaction is about to commit.
-func (r *offsetReader) refuseUnstable(g *state.KafkaGroup, id topic.PartitionID, p *fetchedPartition) {
+func (r *offsetReader) refuseUnstable(g *groupstate.KafkaGroup, id topic.PartitionID, p *fetchedPartition) {
 	if r.stable && g.Unstable(id) {
 		p.Offset = -1
 		p.LeaderEpoch = -1

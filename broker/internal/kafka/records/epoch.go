@@ -8,7 +8,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -17,7 +18,7 @@ import (
 // that has only missed an election, because every node serves every partition.
 func checkEpoch(r *api.Request, clientEpoch int32) (code int16) {
 	switch {
-	case clientEpoch < int32(state.FirstEpoch):
+	case clientEpoch < int32(timeline.FirstEpoch):
 		return 0
 	case clientEpoch < r.RecordEpoch():
 		return api.FencedLeaderEpoch
@@ -57,7 +58,7 @@ func offsetForLeaderEpoch(_ context.Context, r *api.Request, q *kmsg.OffsetForLe
 			answer.Partition = p.Partition
 			answer.LeaderEpoch = -1
 			answer.EndOffset = -1
-			var part state.Partition
+			var part topicstate.Partition
 			fail := cmp.Or(behind, refusal)
 			if fail == nil {
 				part, fail = t.Partition(uint32(p.Partition))

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -105,7 +105,7 @@ func (f *offsetFinder) find(ctx context.Context, r *api.Request, t kafkasession.
 	return r.Explain(readCode(fail), fail)
 }
 
-func (f *offsetFinder) search(ctx context.Context, t kafkasession.ReadableTopic, p state.Partition, ms int64,
+func (f *offsetFinder) search(ctx context.Context, t kafkasession.ReadableTopic, p topicstate.Partition, ms int64,
 	a *offsetAnswer) *apierror.Error {
 	if len(f.searched) == 0 {
 		if fail := t.AwaitSearch(); fail != nil {

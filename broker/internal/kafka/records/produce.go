@@ -15,7 +15,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -144,7 +144,7 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 	// Only an idempotent producer has an id. Oldest says that no earlier batch of this connection is still to be stored.
 	// Without it, a new producer's second batch could be stored after its first was rejected.
 	if parsed.Producer >= 0 {
-		b.Producer = state.KafkaProducer(parsed.Producer, parsed.Transactional)
+		b.Producer = txnstate.KafkaProducer(parsed.Producer, parsed.Transactional)
 		b.Epoch = uint64(parsed.Epoch)
 		b.Sequence = uint64(parsed.Sequence)
 

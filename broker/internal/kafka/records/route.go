@@ -11,7 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
@@ -97,7 +97,7 @@ func (r *router) Refresh() {
 }
 
 // Route implements kafkasession.Router.
-func (r *router) Route(t *state.Topic, p *kafkasession.FetchPart) kafkasession.Route {
+func (r *router) Route(t *topicstate.Topic, p *kafkasession.FetchPart) kafkasession.Route {
 	// A node that misses the raft leader names itself in Metadata. Several such nodes would pass the consumer around.
 	if !r.knowsLeader {
 		if !r.self.Ready {
@@ -128,7 +128,7 @@ func (r *router) Route(t *state.Topic, p *kafkasession.FetchPart) kafkasession.R
 }
 
 // lead routes a partition whose named leader is this node.
-func (r *router) lead(t *state.Topic, p *kafkasession.FetchPart, choice readreplica.Choice) kafkasession.Route {
+func (r *router) lead(t *topicstate.Topic, p *kafkasession.FetchPart, choice readreplica.Choice) kafkasession.Route {
 	if !r.mayRedirect {
 		return kafkasession.Route{}
 	}
@@ -167,7 +167,7 @@ func (r *router) logUnusable(id int32) {
 }
 
 // follow routes a partition whose named leader is another node.
-func (r *router) follow(t *state.Topic, choice readreplica.Choice, leader int32) kafkasession.Route {
+func (r *router) follow(t *topicstate.Topic, choice readreplica.Choice, leader int32) kafkasession.Route {
 	if !r.settings.TakesPart() {
 		return kafkasession.Route{}
 	}

@@ -11,12 +11,13 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // states has Kafka's name for each phase of a transaction. The last four never occur here, but are valid in filters.
-var states = []string{state.TransactionEmpty: "Empty", state.TransactionOpen: "Ongoing",
-	state.TransactionCommitted: "CompleteCommit", state.TransactionAborted: "CompleteAbort",
+var states = []string{txnstate.TransactionEmpty: "Empty", txnstate.TransactionOpen: "Ongoing",
+	txnstate.TransactionCommitted: "CompleteCommit", txnstate.TransactionAborted: "CompleteAbort",
 	"PrepareCommit", "PrepareAbort", "PrepareEpochFence", "Dead"}
 
 // listTransactions lists the transactions that the caller may see and that match the request's filters. It is
@@ -46,11 +47,11 @@ func listTransactions(_ context.Context, r *api.Request, q *kmsg.ListTransaction
 	// The transactions are visited twice: first to count them, and then, once memory is reserved, to list them.
 	slices.Sort(q.ProducerIDFilters)
 	nowMs, count := c.LogTimeMs(), 0
-	listed := func(t *state.Transaction) bool {
+	listed := func(t *txnstate.Transaction) bool {
 		_, named := slices.BinarySearch(q.ProducerIDFilters, t.Producer)
 		producerMatches := named || len(q.ProducerIDFilters) == 0
 		stateMatches := wanted[states[t.Phase]] || len(wanted) == 0
-		openLongEnough := t.Phase == state.TransactionOpen && nowMs-t.ChangedMs > q.DurationFilterMillis
+		openLongEnough := t.Phase == txnstate.TransactionOpen && nowMs-t.ChangedMs > q.DurationFilterMillis
 		return producerMatches && stateMatches && (q.DurationFilterMillis < 0 || openLongEnough)
 	}
 
@@ -100,13 +101,13 @@ func describeTransactions(_ context.Context, r *api.Request, q *kmsg.DescribeTra
 	}
 }
 
-func describe(r *api.Request, t *state.Transaction, d *kmsg.DescribeTransactionsResponseTransactionState) {
+func describe(r *api.Request, t *txnstate.Transaction, d *kmsg.DescribeTransactionsResponseTransactionState) {
 	d.State = states[t.Phase]
 	d.TimeoutMillis = int32(t.TimeoutMs)
 	d.ProducerID = t.Producer
 	d.ProducerEpoch = int16(t.Epoch)
 	d.StartTimestamp = -1
-	if t.Phase == state.TransactionOpen {
+	if t.Phase == txnstate.TransactionOpen {
 		d.StartTimestamp = t.ChangedMs
 	}
 

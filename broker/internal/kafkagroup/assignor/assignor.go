@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -28,7 +28,7 @@ type Member struct {
 	InstanceID string // set for a static member
 
 	// Topics has each subscribed topic once. The topics of all members must come from the same state.View.
-	Topics []*state.Topic
+	Topics []*topicstate.Topic
 
 	// Owned has the partitions that the member should keep if possible. Those outside Topics are ignored.
 	Owned []topic.PartitionID
@@ -52,7 +52,7 @@ func Assign(name string, members []Member) [][]topic.PartitionID {
 
 // subscribedTopic is a topic with the positions of its subscribers in the list of members.
 type subscribedTopic struct {
-	*state.Topic
+	*topicstate.Topic
 	subscribers []int
 }
 

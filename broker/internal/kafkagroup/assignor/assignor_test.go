@@ -7,15 +7,16 @@ import (
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup/assignor"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // newTopics makes topics with these numbers of partitions. The ids of the partitions count from 0, through all topics.
-func newTopics(sizes ...int) (topics []*state.Topic) {
+func newTopics(sizes ...int) (topics []*topicstate.Topic) {
 	var next topic.PartitionID
 	for i, size := range sizes {
-		t := &state.Topic{Name: topic.Name(fmt.Sprintf("t%06d", i)), Incarnation: topic.Incarnation(i + 1)}
+		t := &topicstate.Topic{Name: topic.Name(fmt.Sprintf("t%06d", i)), Incarnation: topic.Incarnation(i + 1)}
 		for range size {
 			t.Partitions = append(t.Partitions, next)
 			next++
@@ -105,7 +106,7 @@ func randomGroup(seed uint64) []assignor.Member {
 	for i := range members {
 		m := &members[i]
 		m.ID = fmt.Sprintf("seed%d-%d", seed, i)
-		m.Topics = slices.DeleteFunc(slices.Clone(topics), func(*state.Topic) bool { return random.IntN(2) == 0 })
+		m.Topics = slices.DeleteFunc(slices.Clone(topics), func(*topicstate.Topic) bool { return random.IntN(2) == 0 })
 		for _, id := range random.Perm(50)[:random.IntN(1+50/(i*i+1))] {
 			m.Owned = append(m.Owned, topic.PartitionID(id))
 		}
@@ -190,23 +191,23 @@ func TestRangeKeepsEqualNumbersTogetherAndStaticMembersInPlace(t *testing.T) {
 
 // BenchmarkUniform assigns 200,000 partitions in the largest group. Each topic begins with its first subscriber.
 func BenchmarkUniform(b *testing.B) {
-	const count = state.KafkaMembersMax
+	const count = groupstate.KafkaMembersMax
 	topics := newTopics(slices.Repeat([]int{200}, count)...)
 	uneven := newTopics(slices.Concat(slices.Repeat([]int{399}, count/2), slices.Repeat([]int{1}, count/2))...)
 	random := rand.New(rand.NewPCG(1, 0))
 
-	for name, topicsOf := range map[string]func(member int) []*state.Topic{
-		"equal":  func(int) []*state.Topic { return topics },
-		"nested": func(i int) []*state.Topic { return topics[i:] },
-		"chain":  func(i int) []*state.Topic { return uneven[i:min(i+2, count)] },
-		"window": func(i int) []*state.Topic { return uneven[i:min(i+100, count)] },
-		"random": func(int) []*state.Topic {
-			return slices.DeleteFunc(slices.Clone(topics), func(*state.Topic) bool { return random.IntN(2) == 0 })
+	for name, topicsOf := range map[string]func(member int) []*topicstate.Topic{
+		"equal":  func(int) []*topicstate.Topic { return topics },
+		"nested": func(i int) []*topicstate.Topic { return topics[i:] },
+		"chain":  func(i int) []*topicstate.Topic { return uneven[i:min(i+2, count)] },
+		"window": func(i int) []*topicstate.Topic { return uneven[i:min(i+100, count)] },
+		"random": func(int) []*topicstate.Topic {
+			return slices.DeleteFunc(slices.Clone(topics), func(*topicstate.Topic) bool { return random.IntN(2) == 0 })
 		},
 	} {
 		b.Run(name, func(b *testing.B) {
 			members := make([]assignor.Member, count)
-			taken := map[*state.Topic]bool{}
+			taken := map[*topicstate.Topic]bool{}
 			for i := range members {
 				members[i] = assignor.Member{ID: fmt.Sprint(i), Topics: topicsOf(i)}
 				for _, t := range members[i].Topics {

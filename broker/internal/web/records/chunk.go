@@ -6,7 +6,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/idempotency"
@@ -16,7 +16,7 @@ import (
 // chunk sorts the records of one PLAIN_PUBLISH into batches.
 type chunk struct {
 	caller     *session.Access
-	topic      *state.Topic
+	topic      *topicstate.Topic
 	partitions uint32
 	keyless    uint32 // the partition of records without a key
 	lines      int    // as in idempotency.Memo

@@ -10,7 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/mux"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web/api"
-	"github.com/waxwing-mq/waxwing/cluster/state"
+	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/idempotency"
@@ -22,9 +22,9 @@ type publication struct {
 	*api.Request
 	caller *session.Access
 	name   topic.Name
-	topic  *state.Topic // set by resolve
-	key    string       // the idempotency key, or "" if the request has none
-	digest [16]byte     // hash of the request's content; set only with a key
+	topic  *topicstate.Topic // set by resolve
+	key    string            // the idempotency key, or "" if the request has none
+	digest [16]byte          // hash of the request's content; set only with a key
 
 	// untracedDigest is set only for NDJSON with a key. For a single record, the session derives it.
 	untracedDigest [16]byte
