@@ -66,6 +66,7 @@ linters:
           files:
             - ${config-path}/broker/internal/web/**
             - ${config-path}/broker/internal/kafka/**
+            - "!${config-path}/broker/internal/kafka/{kafkasession,kafkagroup,readreplica}/**"
           deny:
             - pkg: github.com/waxwing-mq/waxwing/cluster
             - pkg: github.com/waxwing-mq/waxwing/storage
@@ -328,5 +329,8 @@ linters:
         text: use of `time\.ParseDuration`
         linters: [forbidigo]
       - path-except: ^broker/internal/(web|kafka)/
+        text: a front end must use
+        linters: [forbidigo]
+      - path: ^broker/internal/kafka/(kafkasession|kafkagroup|readreplica)/
         text: a front end must use
         linters: [forbidigo]

@@ -21,7 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/authz"
 	"github.com/waxwing-mq/waxwing/broker/internal/issuer"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka"
-	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/readreplica"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/datadir"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/audit"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/readreplica"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/broker/internal/web"
 	webapi "github.com/waxwing-mq/waxwing/broker/internal/web/api"

@@ -70,10 +70,10 @@ var layers = [][]string{
 	// The broker.
 	{"broker/internal/apierror", "broker/internal/quota", "broker/internal/readbudget", "broker/internal/loglimit"},
 	{"broker/internal/authz"},
-	{"broker/internal/group", "broker/internal/kafkagroup", "broker/internal/issuer"},
-	{"broker/internal/activity", "broker/internal/readreplica"},
+	{"broker/internal/group", "broker/internal/kafka/kafkagroup", "broker/internal/issuer"},
+	{"broker/internal/activity", "broker/internal/kafka/readreplica"},
 	{"cluster/recovery", "broker/internal/session"},
-	{"broker/internal/kafkasession", "cmd/topicrestore"},
+	{"broker/internal/kafka/kafkasession", "cmd/topicrestore"},
 	{"broker/internal/manage", "broker/internal/reqreply", "broker/internal/nodequery", "broker/internal/schedule"},
 	{"cmd/uiproxy", "broker", "examples", "bench/launch"},
 	{"broker/internal/mux"},

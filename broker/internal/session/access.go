@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/readreplica"
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/cluster/state/timeline"

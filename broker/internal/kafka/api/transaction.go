@@ -2,7 +2,7 @@ package api
 
 import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/kafkasession"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 

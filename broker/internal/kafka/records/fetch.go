@@ -8,8 +8,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
-	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"

@@ -12,8 +12,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
-	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/protocol"

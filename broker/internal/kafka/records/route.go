@@ -9,8 +9,8 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/admin"
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
-	"github.com/waxwing-mq/waxwing/broker/internal/readreplica"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/kafkasession"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/readreplica"
 	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 )

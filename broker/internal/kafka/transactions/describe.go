@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
-	"github.com/waxwing-mq/waxwing/broker/internal/kafkasession"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/kafkasession"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/txnstate"
 	"github.com/waxwing-mq/waxwing/protocol"

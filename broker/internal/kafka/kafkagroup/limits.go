@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
-	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup/assignor"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/kafkagroup/assignor"
 	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 )

@@ -8,7 +8,7 @@ import (
 	"time"
 	"weak"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/kafkagroup"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/policystate"
 	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/broker/internal/kafkagroup/assignor"
+	"github.com/waxwing-mq/waxwing/broker/internal/kafka/kafkagroup/assignor"
 	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
