@@ -2,16 +2,18 @@ package tier
 
 import (
 	"cmp"
-	"container/list"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
@@ -46,20 +48,16 @@ type Store struct {
 
 	// The cache of tables is limited by bytes, not by entries, because tables differ greatly in size.
 	mu         sync.Mutex
-	tables     map[[32]byte]*list.Element // Guarded by mu. The elements of recent, by the SHA-256 of their table.
-	recent     list.List                  // Guarded by mu. Values of cachedTable, least recently used first.
-	tableBytes int                        // Guarded by mu. The memory that is left for the cache.
-}
-
-type cachedTable struct {
-	sum [32]byte
-	*table
+	tables     *simplelru.LRU[[32]byte, *table] // Guarded by mu. By their SHA-256.
+	tableBytes int                              // Guarded by mu. The memory that is left for the cache.
 }
 
 // NewStore returns a store that caches up to tableBytes of tables. It gets the ID of the tier from view.
 func NewStore(b bucket.Bucket, view func() *state.View, tableBytes int) *Store {
-	return &Store{Bucket: b, view: view, tableReads: make(chan struct{}, tableReadsMax),
-		tables: map[[32]byte]*list.Element{}, tableBytes: tableBytes}
+	s := &Store{Bucket: b, view: view, tableReads: make(chan struct{}, tableReadsMax), tableBytes: tableBytes}
+	onEvict := func(_ [32]byte, t *table) { s.tableBytes += t.memoryBytes() }
+	s.tables, _ = simplelru.NewLRU(math.MaxInt, onEvict) // It fails only for a size below 1.
+	return s
 }
 
 // Transferred returns the bytes that the store has downloaded and uploaded.
@@ -214,43 +212,29 @@ func (s *Store) cached(sum [32]byte) *table {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	e := s.tables[sum]
-	if e == nil {
-		return nil
-	}
-
-	s.recent.MoveToBack(e)
-	return e.Value.(cachedTable).table
+	t, _ := s.tables.Get(sum)
+	return t
 }
 
 func (s *Store) cache(sum [32]byte, t *table) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	if s.tables[sum] != nil {
+	if s.tables.Contains(sum) {
 		return
 	}
-	s.tables[sum] = s.recent.PushBack(cachedTable{sum, t})
+	s.tables.Add(sum, t)
 	s.tableBytes -= t.memoryBytes()
 
 	for s.tableBytes < 0 {
-		s.evictLocked(s.recent.Front())
+		s.tables.RemoveOldest()
 	}
 }
 
 func (s *Store) evict(sum [32]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-
-	if e := s.tables[sum]; e != nil {
-		s.evictLocked(e)
-	}
-}
-
-func (s *Store) evictLocked(e *list.Element) {
-	old := s.recent.Remove(e).(cachedTable)
-	delete(s.tables, old.sum)
-	s.tableBytes += old.memoryBytes()
+	s.tables.Remove(sum)
 }
 
 func (t *table) memoryBytes() int { return (cap(t.links) + cap(t.blocks) + 1) * entryBytes }

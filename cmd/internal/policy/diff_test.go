@@ -21,6 +21,8 @@ func TestDiffLines(t *testing.T) {
 		"changed far in": {long + "x\n" + long, long + "y\n" + long, []string{"...", " same", " same", " same", "-x",
 			"+y", " same", " same", " same", "..."}},
 		"moved":          {"a\nb\nc\n", "c\na\nb\n", []string{"+c", " a", " b", "-c"}},
+		"like a hunk":    {"@@ -1,2\n", "b\n", []string{"-@@ -1,2", "+b"}},
+		"like context":   {"@@ -9,2\na\n", "@@ -9,2\nb\n", []string{" @@ -9,2", "-a", "+b"}},
 		"only a newline": {"a", "a\n", []string{}},
 	} {
 		if got := DiffLines(c.a, c.b); !slices.Equal(got, c.want) {
@@ -28,7 +30,6 @@ func TestDiffLines(t *testing.T) {
 		}
 	}
 
-	// Two texts whose table would be too large: all lines are removed and added.
 	if got := DiffLines(many("x"), many("y")); len(got) != 6000 || got[0] != "-x" || got[5999] != "+y" {
 		t.Errorf("%d lines", len(got))
 	}
