@@ -18,17 +18,13 @@ from waxwing_mq.testing import Broker
             "needs asyncio.selector_events.BaseSelectorEventLoop._close_self_pipe, which Python 3.",
         ),
         (
-            "import selectors; del selectors._PollLikeSelector._EVENT_READ; import waxwing_mq",
-            "needs selectors._PollLikeSelector._EVENT_READ, which Python 3.",
-        ),
-        (
             "import celery.worker.request; del celery.worker.request.Request.on_timeout\n"
             "import sys; sys.argv = 'celery --broker waxwing://127.0.0.1:1 worker --pool solo'.split()\n"
             "import waxwing_mq.kombu, celery.__main__; celery.__main__.main()",
             "needs celery.worker.request.Request.on_timeout, which Celery 5.",
         ),
     ],
-    ids=["asyncio", "selectors", "celery"],
+    ids=["asyncio", "celery"],
 )
 def test_a_missing_part_is_named(source: str, message: str) -> None:
     ended = subprocess.run(program(source), capture_output=True, text=True, check=False)

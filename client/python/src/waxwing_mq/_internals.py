@@ -8,17 +8,15 @@ One part is elsewhere, because this module imports it: _native.py reads `real_mo
 """
 
 import asyncio
-import logging
 import pkgutil
-import select
-import selectors
 import socket
 import sys
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any
 
-from ._native import Lock, original
+from ._native import Lock
+from ._selector import WaxwingSelector
 
 # Each part is written as "module:attribute".
 PYTHON_PARTS = (
@@ -26,13 +24,9 @@ PYTHON_PARTS = (
     "_ssl:Certificate.get_info",
     "_ssl:_SSLSocket.get_verified_chain",
     "_thread:RLock._is_owned",
-    "asyncio.selector_events:BaseSelectorEventLoop._add_reader",
     "asyncio.selector_events:BaseSelectorEventLoop._close_self_pipe",
     "asyncio.selector_events:BaseSelectorEventLoop._make_self_pipe",
     "asyncio.selector_events:BaseSelectorEventLoop._write_to_self",
-    "selectors:_PollLikeSelector._EVENT_READ",
-    "selectors:_PollLikeSelector._EVENT_WRITE",
-    "selectors:_PollLikeSelector._selector_cls",
     "sys:_current_frames",
 )
 
@@ -41,7 +35,6 @@ CELERY_PARTS = (
     "billiard.einfo:ExceptionWithTraceback",
     "celery.concurrency.base:BasePool.is_green",
     "celery.concurrency.base:BasePool.on_apply",
-    "celery.concurrency.base:BasePool.uses_semaphore",
     "celery.worker.consumer:Consumer.call_soon",
     "celery.worker.request:Request.acknowledge",
     "celery.worker.request:Request.acknowledged",
@@ -115,30 +108,12 @@ def verified_chain(tls: Any) -> list[dict[str, Any]]:
     return [cert.get_info() for cert in chain]
 
 
-if hasattr(select, "POLLIN"):
-
-    class WaxwingSelector(selectors._PollLikeSelector):
-        """Uses poll. A forked child shares an epoll instance with its parent, and could remove sockets from it."""
-
-        _selector_cls = original("select", "poll")
-        _EVENT_READ = select.POLLIN
-        _EVENT_WRITE = select.POLLOUT
-
-else:
-
-    class WaxwingSelector(selectors.SelectSelector):  # type: ignore[no-redef]
-        """Windows has no poll."""
-
-
-# asyncio logs the selector of each new loop. A logging handler that publishes would then start clients without end.
-logging.getLogger("asyncio").addFilter(lambda record: record.args != (WaxwingSelector.__name__,))
-
-
 class UnpatchedLoop(BaseSelectorEventLoop):
     """It is no SelectorEventLoop, because nest_asyncio and others patch that class."""
 
     def __init__(self) -> None:
         super().__init__(WaxwingSelector())
+        self.add_reader(self._wake_reader.fileno(), self._read_wakeups)
         self.set_debug(False)  # In debug mode asyncio would call logging handlers in the engine's thread.
 
     def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
@@ -151,9 +126,6 @@ class UnpatchedLoop(BaseSelectorEventLoop):
         self._wake_reader, self._wake_writer = pair
         self._wake_reader.setblocking(False)
         self._wake_writer.setblocking(False)
-
-        # The public add_reader fails while the loop is still being created.
-        self._add_reader(self._wake_reader.fileno(), self._read_wakeups)  # type: ignore[attr-defined]
 
     def _read_wakeups(self) -> None:
         with suppress(BlockingIOError):

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any
 
 from billiard.einfo import ExceptionInfo, ExceptionWithTraceback
-from celery.concurrency import solo
+from celery.concurrency import get_implementation, solo
 from celery.exceptions import Reject, SoftTimeLimitExceeded, TaskRevokedError, TimeLimitExceeded
 from kombu.exceptions import OperationalError
 
@@ -39,9 +39,8 @@ def guard_request(sender: Any, request: Any, **_: Any) -> None:
         if bucket:
             bucket.pop = partial(_pop_from_bucket, sender, bucket)
 
-        # Only prefork uses the semaphore.
         pool = sender.pool
-        if pool.uses_semaphore:
+        if isinstance(pool, get_implementation("prefork")):
             note_event_loop()
         elif not isinstance(pool.on_apply, _RejectReporter):
             pool.on_apply = _RejectReporter(pool.on_apply)
