@@ -42,8 +42,6 @@ var codeNames = map[Code]string{
 	CodeWrongNode:      "wrong_node",
 	CodeStale:          "stale",
 	CodeNoResponders:   "no_responders",
-	CodeMoved:          "moved",
-	CodeApart:          "apart",
 	CodeOutdated:       "outdated",
 	CodeOldProgram:     "old_program",
 	CodeRemoved:        "removed",
