@@ -60,8 +60,8 @@ func (d *Delivery) Nack() { d.NackWith(NackOptions{}) }
 
 // NackOptions are the options of Delivery.NackWith.
 type NackOptions struct {
-	// Reason is the error that the program had. The group keeps its first 512 bytes, or before cluster version 4 only 200
-	// while the record waits. Everybody who may consume the record sees them.
+	// Reason is the error that the program had. The group keeps 512 bytes of it, from its start and its end; before
+	// cluster version 4 only the first 200 while the record waits. Everybody who may consume the record sees them.
 	Reason string
 
 	// Delay is the time until the next delivery, from 0 (at once) to a year. If it is nil, the group's backoff applies.
@@ -71,7 +71,7 @@ type NackOptions struct {
 // NackWith is Nack with a reason or another delay.
 func (d *Delivery) NackWith(o NackOptions) {
 	item := d.item(protocol.SettleNack)
-	item.Reason = o.Reason
+	item.Reason = protocol.ShortenReason(o.Reason)
 	if o.Delay != nil {
 		item.HasDelay, item.DelayMs = true, uint64(max(o.Delay.Milliseconds(), 0))
 	}
@@ -85,7 +85,7 @@ func (d *Delivery) Release() { d.settle(d.item(protocol.SettleRelease), nil) }
 // Term rejects the record: it becomes a dead record, with this reason. Term waits like AckSync.
 func (d *Delivery) Term(ctx context.Context, reason string) error {
 	item := d.item(protocol.SettleTerm)
-	item.Reason = reason
+	item.Reason = protocol.ShortenReason(reason)
 	return d.wait(ctx, item)
 }
 

@@ -194,7 +194,7 @@ type GroupRetries struct {
 type GroupRetry struct {
 	GroupRecord
 	Due    time.Time `json:"due"`
-	Reason string    `json:"reason" doc:"Its first 200 bytes. Empty without the permission consume, or if thousands wait."`
+	Reason string    `json:"reason" doc:"Empty without the permission consume, or if thousands wait."`
 
 	Postponed bool `json:"postponed,omitempty" doc:"The delivery has not failed, and its attempt will be repeated."`
 }

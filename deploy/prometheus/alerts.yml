@@ -461,7 +461,7 @@ groups:
         annotations:
           summary: "The group {{ $labels.group }} is failing"
           description: >-
-            Some jobs have failed more than once. Read the errors with `waxwing group show GROUP`, and repair the worker
+            Some of its jobs keep on failing. Read the errors with `waxwing group show GROUP`, and repair the worker
             or what it calls. To give up on a job that never succeeds, use `waxwing record set-aside`, or set
             `--max-deliver` and `--dead-letter` with `waxwing group alter`.
 

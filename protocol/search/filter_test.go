@@ -27,6 +27,7 @@ func TestTextIsFoundAsStoredAndAsDisplayed(t *testing.T) {
 	}{
 		{`{"name": "M\u00fcller"}`, `Müller`, true},
 		{`{"name":"Müller"}`, `M\u00fcller`, true},
+		{`{"path":"C:\\new\\table"}`, `C:\new`, true},
 		{`{"name":"Müller"}`, `"name": "Müller"`, true},
 		{`{"name": "M\u00fcller"}`, `"name":"Müller"`, true},
 		{`{"mood":"\ud83d\ude00"}`, `😀`, true},

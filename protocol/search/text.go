@@ -44,6 +44,9 @@ func (t *text) isIn(body []byte) bool {
 	if bytes.IndexByte(body, '\\') >= 0 {
 		t.unescaped = unescape(t.unescaped[:0], body)
 		body = t.unescaped
+		if bytes.Contains(body, t.typed) { // The typed backslashes were no escapes, as in C:\new.
+			return true
+		}
 	}
 	if !bytes.Contains(body, t.word) {
 		return false

@@ -48,7 +48,7 @@ type Lag struct {
 	Expires   bool   // whether a record has a time to live, so that the lag can change while the state does not
 	Skippable uint64 // the unreadable offsets before the oldest record, as far as they were read
 
-	Failing    uint64 // how many of the records have failed more than once; at least so many
+	Failing    uint64 // how many of the records keep failing, as in countFailing; at least so many
 	Lost       uint64 // as in groupstate.Cursor; of a Kafka group, the deleted records after its commit
 	LostLately uint64 // as in state.View.LostLately; of a Kafka group, the same as Lost
 	Overdue    uint64 // scheduled records that were due and could not be published; at least so many
@@ -240,18 +240,31 @@ func (r *LagReader) Native(g *groupstate.Group, id topic.PartitionID) Lag {
 // countedMax limits the retries and the scheduled records that one measurement looks at in a partition.
 const countedMax = 1_000
 
-// countFailing counts the records that have failed more than once. Single failures are normal in a busy group.
+// outageFailures is how many first failures count as an outage, if no later job of the partition has succeeded.
+const outageFailures = 3
+
+// countFailing counts the records that have failed more than once. First failures are normal in a busy group, so they
+// count only in an outage.
 func countFailing(cursor *groupstate.Cursor) (failing uint64) {
+	var once uint64
 	seen := 0
 	for _, a := range cursor.Attempts() {
-		if a.Counted(a.Count) > 1 && !a.LastPostponed {
+		switch {
+		case a.LastPostponed:
+		case a.Counted(a.Count) > 1:
 			failing++
+		default:
+			once++
 		}
 
 		seen++
 		if seen == countedMax {
 			break
 		}
+	}
+
+	if once >= outageFailures && cursor.SettledCount() == 0 {
+		return failing + once
 	}
 	return failing
 }

@@ -93,7 +93,7 @@ func (j *judge) failing() *protocol.GroupTrouble {
 		return nil
 	}
 	return &protocol.GroupTrouble{Kind: protocol.TroubleFailing, Jobs: j.Lag.Failing,
-		Text: fmt.Sprintf("It is retrying %s after more than one failure.", jobs(j.Lag.Failing)),
+		Text: fmt.Sprintf("It is retrying %s without success.", jobs(j.Lag.Failing)),
 		Next: fmt.Sprintf("Read the errors with 'waxwing group show %s', and repair the worker or what it calls. "+
 			"'waxwing record set-aside' gives up on a job.", j.argument())}
 }

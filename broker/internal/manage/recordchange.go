@@ -83,6 +83,9 @@ func recordsToChange(c *session.Caller, view *state.View, g *groupstate.Group,
 		if !g.Spec.Matches(name) {
 			return nil, apierror.Invalid("group %s does not consume topic %s", g.Name, name)
 		}
+		if fail := checkIsJob(c, view, g, part, topic.Offset(m.Offset)); fail != nil {
+			return nil, fail
+		}
 		return []protocol.HeldRecord{{ID: uint64(part.ID), Offset: m.Offset}}, nil
 	}
 
@@ -101,6 +104,35 @@ func recordsToChange(c *session.Caller, view *state.View, g *groupstate.Group,
 		}
 	}
 	return records, nil
+}
+
+// checkIsJob refuses a record that the group will skip, because it would become a dead job that never was a job.
+func checkIsJob(c *session.Caller, view *state.View, g *groupstate.Group, part topicstate.Partition,
+	at topic.Offset) *apierror.Error {
+	q := &recordInquiry{caller: c, view: view, part: part, offset: at}
+	if fail := c.After(view.Applied()); fail != nil { // The state shows a record before the store can read it.
+		return fail
+	}
+	if fail := q.read(); fail != nil {
+		return fail
+	}
+
+	var why string
+	switch cursor := q.cursor(g); {
+	case cursor.Settled(at) || cursor.Redelivered(at):
+		return nil
+	case q.isHidden && len(g.Spec.Filters) > 0: // Any other response would reveal whether the filters match.
+		why = "you may not read it"
+	case q.isRemoved || q.isReadable && !group.Matches(g.Spec.Filters, q.headers):
+		why = "the group skips it"
+	case q.isExpired():
+		why = "it has expired"
+	default:
+		return nil
+	}
+
+	return apierror.Rejected(protocol.CodeConflict,
+		fmt.Sprintf("record %s/%d@%d is unchanged, because %s", part.Topic, part.Index, at, why))
 }
 
 // appendRetries appends the records of a topic that have failed. One that was only postponed is no retry: its worker

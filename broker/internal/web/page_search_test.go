@@ -98,11 +98,13 @@ func TestDisplayedValuesCanBeSearchedFor(t *testing.T) {
 		ops := s.Client("ops")
 		s.Publish("orders.eu", pagetest.Orders(1300)...)
 		s.Publish("orders.eu", client.Record{Key: []byte("a\x00\u202e'"), Body: []byte("binary key")})
+		s.Publish("orders.eu", client.Record{Key: []byte(`CORP\tom's `)})
 
 		for query, want := range map[string]string{
 			"offset=1,264":                          `"id":1264`,
 			"offset=0 / 1264":                       `"id":1264`,
-			`key= a\x00\u202e' `:                    `--record-key 'a\x00\u202e\x27'`,
+			`key=a\x00\u202e'`:                      `--record-key 'a\x00\u202e'"'"''`,
+			`key=CORP\tom's `:                       `--record-key 'CORP\tom'"'"'s '`,
 			`text=…"id": 1264,`:                     `"id":1264`,
 			"header=content-type: application/json": `"id":1299`,
 			"since=00:00:00.000":                    `"id":0`,

@@ -188,6 +188,17 @@ func TestFailingJobsShowBesideSuccessfulOnes(t *testing.T) {
 	})
 }
 
+func TestAnOutageShowsDuringTheFirstBackoff(t *testing.T) {
+	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
+		s.Client("ops").Do("PATCH", "/v1/groups/billing", `{"backoff":["1h"]}`).Want(200)
+		s.Publish("orders.eu", pagetest.Orders(10)...)
+		s.work(func(context.Context, *client.Delivery) error { return errors.New("no database") })
+
+		time.Sleep(time.Minute)
+		s.want(protocol.TroubleFailing)
+	})
+}
+
 func TestOverdueScheduledRecordsStallTheirGroup(t *testing.T) {
 	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
 		s.Client("shop").Do("POST", "/v1/topics/orders.eu/scheduled?due=10s", `{"body":"x"}`,

@@ -104,7 +104,8 @@ func TestRecordStatusShowsEachGroup(t *testing.T) {
 		kafkatest.Do[kmsg.Response](kafkatest.Dial(s.t, s.Leader(), "ops"), &kmsg.OffsetCommitRequest{Version: 5,
 			Group: "flink", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders.eu",
 				Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 1}}}}})
-		_, err := s.Ops.Groups().Create(s.t.Context(), "late", client.GroupSpec{Topics: []string{"orders.eu"}}, client.Latest())
+		_, err := s.Ops.Groups().Create(s.t.Context(), "late", client.GroupSpec{Topics: []string{"orders.eu"}},
+			client.Latest())
 		clienttest.Check(s.t, err)
 		time.Sleep(2 * time.Second)
 
@@ -206,6 +207,32 @@ func TestOperatorFreesTheKeyOfAFailedJob(t *testing.T) {
 			break
 		}
 		next(0)
+	})
+}
+
+func TestARecordThatIsNoJobCannotBeSetAside(t *testing.T) {
+	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
+		ops := s.Client("ops")
+		ops.Do("PUT", "/v1/groups/eu", `{"topics":["orders.eu"],"filter_headers":[{"name":"region","value":"eu"}]}`).Want(201)
+		s.Publish("orders.eu", client.Record{TTL: time.Second})
+		time.Sleep(2 * time.Second)
+
+		const record = `{"topic":"orders.eu","offset":0}`
+		ops.Do("POST", "/v1/groups/eu/set-aside", record).Want(409, "the group skips it")
+		ops.Do("POST", "/v1/groups/billing/set-aside", record).Want(409, "it has expired")
+	})
+}
+
+func TestALongErrorKeepsItsLastLine(t *testing.T) {
+	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
+		s.publishJobs("run")
+		jobs, _ := s.take("billing", 1)
+		clienttest.Check(s.t, jobs[0].Term(s.t.Context(), "Traceback"+strings.Repeat("\n  File ü", 200)+"\nKeyError"))
+
+		got := s.stateOf("billing", 0).Error
+		if !strings.HasPrefix(got, "Traceback") || !strings.HasSuffix(got, "\nKeyError") {
+			s.t.Errorf("got the error %q", got)
+		}
 	})
 }
 

@@ -37,7 +37,7 @@ def test_failures_are_retried_and_keep_their_reasons(waxwing: Client, name: str)
 
     def handle(record: Delivery) -> None:
         if record.offset == 0:
-            raise ValueError("\ud800" + "😀" * 600)
+            raise ValueError("\ud800" + "😀" * 600 + " at last")
         if record.offset == 1:
             raise mq.Reject("hopeless")
         times.append(time.monotonic())
@@ -48,6 +48,7 @@ def test_failures_are_retried_and_keep_their_reasons(waxwing: Client, name: str)
     letters = waxwing.subscribe(f"{name}.dead", start="earliest")
     origins = {o.offset: o for _ in range(2) if (o := letters.next(PATIENCE).origin)}
     assert "ValueError: ?😀" in origins[0].reason and origins[0].attempts == 2
+    assert origins[0].reason.endswith("😀 at last")
     assert "hopeless" in origins[1].reason and origins[1].attempts == 1
     settled(waxwing, name)
     assert times[1] - times[0] > 0.4

@@ -32,7 +32,18 @@ export interface Settlement {
 
 /** Returns a settlement as an item of SETTLE. */
 export function fieldsOf({ op, partitionId, offset, count, number, delay, reason }: Settlement): unknown[] {
-  return [op, partitionId, offset, count, number, delay !== undefined, delay ?? 0, reason];
+  return [op, partitionId, offset, count, number, delay !== undefined, delay ?? 0, shorten(reason)];
+}
+
+/** Cuts the middle out of an error of more than 512 bytes. Some traces name the error in their last line. */
+function shorten(reason: string): string {
+  if (Buffer.byteLength(reason) <= 512) return reason;
+
+  // A character that is cut in two becomes U+FFFD.
+  const encoded = Buffer.from(reason);
+  const start = encoded.toString("utf8", 0, 128).replace(/\uFFFD$/, "");
+  const end = encoded.toString("utf8", encoded.length - 381).replace(/^\uFFFD+/, "");
+  return `${start}…${end}`;
 }
 
 const framesMax = 4;

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -62,9 +63,14 @@ func readCommands(host, name string, q search.Query, rows []recordRow) []string 
 	return []string{strings.Join(subs, "\n"), strings.Join(curl, " \\\n  ")}
 }
 
+// unquotable matches what shells treat differently within single quotes: a quote, and backslashes before one, before
+// the end or before each other.
+var unquotable = regexp.MustCompile(`\\*'|\\{2,}|\\$`)
+
 // shellQuote makes one word of a text. Control characters would act in a terminal even inside quotes, so they become
-// the escapes that a search understands. So does a quote, because shells disagree on backslashes around one.
+// the escapes that a search understands.
 func shellQuote(text string) string {
 	shown := oneLine([]byte(text), 8*len(text))
-	return "'" + strings.ReplaceAll(shown, "'", `\x27`) + "'"
+	inDoubleQuotes := func(part string) string { return `'"` + strings.ReplaceAll(part, `\`, `\\`) + `"'` }
+	return "'" + unquotable.ReplaceAllStringFunc(shown, inDoubleQuotes) + "'"
 }

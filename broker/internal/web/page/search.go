@@ -41,7 +41,11 @@ type recordSearch struct {
 func newRecordSearch(req *pageRequest, info *protocol.TopicInfo) *recordSearch {
 	s := &recordSearch{Form: url.Values{}, topic: info, fixed: url.Values{"name": {info.Name}}}
 	for field := range strings.FieldsSeq(searchFields) {
-		if value := strings.TrimSpace(req.Query(field)); value != "" {
+		value := strings.TrimSpace(req.Query(field))
+		if field == "key" { // A space may belong to a key, as in the API. A copied cell ends with a tab or a newline.
+			value = strings.Trim(req.Query(field), "\t\r\n")
+		}
+		if value != "" {
 			s.Form.Set(field, value)
 			s.fixed.Set(field, value)
 		}

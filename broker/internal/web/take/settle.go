@@ -24,7 +24,7 @@ type Settlement struct {
 	Lease  string `json:"lease" doc:"The token from take."`
 	Action string `json:"action" enum:"ack,nack,extend,reject,release,postpone" doc:"The last two use up no attempt."`
 	Delay  string `json:"delay,omitempty" doc:"Until redelivery, like 30s. Postpone needs it. Nack defaults to back-off."`
-	Reason string `json:"reason,omitempty" doc:"For nack, postpone and reject. A dead letter keeps its first 512 bytes."`
+	Reason string `json:"reason,omitempty" doc:"For nack, postpone and reject. Beyond 512 bytes, its middle is cut out."`
 }
 
 // Settled is the answer of settle.
@@ -104,7 +104,7 @@ var actions = map[string]uint8{"ack": protocol.SettleAck, "nack": protocol.Settl
 
 // parse converts everything but the lease.
 func (s *Settlement) parse() (protocol.Settlement, error) {
-	out := protocol.Settlement{Op: actions[s.Action], Reason: s.Reason}
+	out := protocol.Settlement{Op: actions[s.Action], Reason: protocol.ShortenReason(s.Reason)}
 	delays := out.Op == protocol.SettleNack || out.Op == protocol.SettlePostpone
 
 	switch {

@@ -315,7 +315,7 @@ class Member(Worker[Delivery]):
 
         delay_ms = wire.milliseconds("delay", min(delay, wire.DELAY_SECONDS_MAX)) if delay and delay > 0 else 0
         self._outbox.append(
-            [op, partition, job.offset, 1, attempt, delay is not None, delay_ms, wire.truncate(reason, 512)]
+            [op, partition, job.offset, 1, attempt, delay is not None, delay_ms, wire.shorten_reason(reason)]
         )
 
     def _send(self) -> None:

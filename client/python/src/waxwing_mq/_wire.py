@@ -102,6 +102,14 @@ def truncate(text: str, size: int) -> str:
     return text[:size].encode(errors="replace")[:size].decode(errors="ignore")
 
 
+def shorten_reason(reason: str) -> str:
+    """Cuts the middle out of an error of more than 512 bytes. A traceback names the error in its last line."""
+    encoded = reason.encode(errors="replace")
+    if len(encoded) <= 512:
+        return encoded.decode()
+    return encoded[:128].decode(errors="ignore") + "…" + encoded[-381:].decode(errors="ignore")
+
+
 def digest(label: str, content: bytes) -> bytes:
     """Hashes as the HTTPS API does, so that an idempotency key means the same there."""
     return hashlib.sha256(label.encode() + b"\n" + content).digest()[:16]
