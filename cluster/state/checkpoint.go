@@ -116,12 +116,11 @@ func (c *Checkpoint) head() *head {
 	v := c.view
 	producers, windows := c.producers.Counts()
 	return &head{
-		Counters: v.Counters(), applied: v.Applied(), segment: v.Segment(), revVersion: v.RevocationVersion(),
-		timeMs: v.TimeMs(),
+		Counters: v.Counters(), applied: v.Applied(), segment: v.Segment(), timeMs: v.TimeMs(),
 		topics: uint64(v.TopicCount()), parts: uint64(v.PartitionCount()), revocations: uint64(v.RevocationCount()),
 		producers: producers, windows: windows, members: uint64(len(v.Members())),
 		clusterID: v.clusterID, clusterNumber: v.clusterNumber, clusterVersion: v.ClusterVersion(), epoch: v.Epoch(),
-		chain: v.chain, segmentChains: v.segmentChains,
+		chain: v.chain, segmentChains: v.segmentChains, revVersion: v.RevocationVersion(),
 	}
 }
 
@@ -129,8 +128,8 @@ func (h *head) item(f *codec.Fields) {
 	codec.Uint(f, &h.applied)
 	codec.UintMax(f, &h.timeMs, field.TimeMsMax)
 	codec.Uint(f, &h.Generation)
-	codec.UintMax(f, &h.NextPartition, field.IdMax)
-	codec.UintMax(f, &h.NextIncarnation, field.IdMax)
+	codec.UintMax(f, &h.NextPartition, field.IDMax)
+	codec.UintMax(f, &h.NextIncarnation, field.IDMax)
 	f.Uints(&h.segment, &h.revVersion, &h.topics, &h.parts, &h.revocations, &h.producers, &h.windows)
 	codec.UintMax(f, &h.members, memberstate.MembersMax)
 	codec.Str(f, &h.clusterID, field.ClusterIDBytesMax)

@@ -64,43 +64,42 @@ func (v *View) NeedsUpgrade(cmd []byte) bool {
 }
 
 // settingsSince returns the lowest cluster version that has all settings of a command, or 0 if it has none.
-func settingsSince(cmd []byte) format.ClusterVersion {
-	switch k := kind(CommandKind(cmd)); k {
-	case kindCreateTopic, kindCreateTopics, kindAlterTopic, kindCreateGroup, kindAlterGroup,
-		kindCreateAttachedGroup, kindAlterAttachedGroup, kindBeginImport, kindEndImport:
-		c := handlers[k].empty()
-		if decode(cmd[2:], k, c) == nil {
-			return settingsSinceOf(c)
-		}
-	}
-	return 0
-}
-
-// settingsSinceOf is settingsSince for a decoded command.
-func settingsSinceOf(c command) (version format.ClusterVersion) {
-	switch c := c.(type) {
-	case *CreateTopic:
-		return setting.Topic.Since(&c.Spec, nil)
-	case *AlterTopic:
+func settingsSince(cmd []byte) (version format.ClusterVersion) {
+	switch kind(CommandKind(cmd)) {
+	case kindCreateTopic:
+		return setting.Topic.Since(&decoded[CreateTopic](cmd).Spec, nil)
+	case kindAlterTopic:
+		c := decoded[AlterTopic](cmd)
 		return setting.Topic.Since(&c.Spec, c.Reset)
-	case *BeginImport:
-		return setting.Topic.Since(&c.Spec, nil)
-	case *EndImport:
-		return setting.Topic.Since(&c.Spec, nil)
-	case *groupstate.CreateGroup:
-		return setting.Group.Since(&c.Spec, nil)
-	case *groupstate.CreateAttachedGroup:
-		return setting.Group.Since(&c.Spec, nil)
-	case *groupstate.AlterGroup:
+	case kindBeginImport:
+		return setting.Topic.Since(&decoded[BeginImport](cmd).Spec, nil)
+	case kindEndImport:
+		return setting.Topic.Since(&decoded[EndImport](cmd).Spec, nil)
+	case kindCreateGroup:
+		return setting.Group.Since(&decoded[groupstate.CreateGroup](cmd).Spec, nil)
+	case kindCreateAttachedGroup:
+		return setting.Group.Since(&decoded[groupstate.CreateAttachedGroup](cmd).Spec, nil)
+	case kindAlterGroup:
+		c := decoded[groupstate.AlterGroup](cmd)
 		return setting.Group.Since(&c.Spec, c.Reset)
-	case *groupstate.AlterAttachedGroup:
+	case kindAlterAttachedGroup:
+		c := decoded[groupstate.AlterAttachedGroup](cmd)
 		return setting.Group.Since(&c.Spec, c.Reset)
-	case *CreateTopics:
-		for i := range c.Specs {
-			version = max(version, setting.Topic.Since(&c.Specs[i], nil))
+	case kindCreateTopics:
+		for _, spec := range decoded[CreateTopics](cmd).Specs {
+			version = max(version, setting.Topic.Since(&spec, nil))
 		}
 	}
 	return version
+}
+
+// decoded returns a command of a known kind. A malformed one comes back empty.
+func decoded[C any, P pointerTo[C]](cmd []byte) P {
+	c := P(new(C))
+	if decode(cmd[2:], kind(cmd[1]), c) != nil {
+		return new(C)
+	}
+	return c
 }
 
 // Init sets the id of the cluster. It is the first command of a new cluster. Repeating it with the same id changes

@@ -8,7 +8,7 @@ import (
 )
 
 // firstID is where the ids of this cluster start.
-func (v *View) firstID() uint64 { return uint64(v.clusterNumber) << field.IdCounterBits }
+func (v *View) firstID() uint64 { return uint64(v.clusterNumber) << field.IDCounterBits }
 
 // moveIDs moves the counters of partitions, incarnations and groups.
 func (m *Machine) moveIDs(move func(next uint64) uint64) {
@@ -29,7 +29,7 @@ func (m *Machine) setClusterNumber(n uint16) {
 // Epochs follow the clock, so two restores of one backup get different ids. An epoch has 31 bits, so all recoveries
 // together use at most half of a counter.
 func idsSkipped(e timeline.Epoch) uint64 {
-	return uint64(e-timeline.FirstEpoch) << (field.IdCounterBits - 32)
+	return uint64(e-timeline.FirstEpoch) << (field.IDCounterBits - 32)
 }
 
 // raiseEpoch moves the counters past the ids that lost entries may have given out.

@@ -78,8 +78,7 @@ func (m *Machine) onBeginImport(c *BeginImport, e *apply.Effects) apply.Result {
 	}
 
 	m.imports.Begin(importstate.Import{Name: c.Name, ID: id, Source: c.Source, By: c.By, Index: view.Applied(),
-		BeganMs: view.TimeMs(),
-		Ranges:  c.Ranges})
+		BeganMs: view.TimeMs(), Ranges: c.Ranges})
 	return apply.Result{Created: true, Incarnation: id}
 }
 

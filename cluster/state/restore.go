@@ -219,7 +219,7 @@ func specAfter(specs []chunkSpec, k, last checkpoint.Kind) *chunkSpec {
 func (r *restorer) readHead(c *codec.Cursor) error {
 	h := &r.head
 	if !checkpoint.Read(c, h.item) {
-		return nil
+		return h.clusterVersion.Check() // A newer version may have other fields.
 	}
 	if h.segment == 0 || h.applied == 0 || h.clusterVersion == 0 {
 		return checkpoint.Errorf("entry %d, segment %d, cluster version %d", h.applied, h.segment, h.clusterVersion)

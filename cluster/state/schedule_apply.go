@@ -82,8 +82,7 @@ func (m *Machine) scheduleRecord(c *schedule, e *apply.Effects) apply.Result {
 	b.Info.MinTTLMs = 0 // The time to live begins only when the record is published.
 	at := m.producers.AppendDiverted(&c.Publish, schedulePart, e)
 	s := &schedulestate.Scheduled{ID: m.next.scheduleID(at), At: at, DueMs: c.dueMs, NextMs: c.dueMs,
-		CreatedMs: m.next.TimeMs(),
-		By:        by, Bytes: len(b.Records), Target: target.ID()}
+		CreatedMs: m.next.TimeMs(), By: by, Bytes: len(b.Records), Target: target.ID()}
 	m.schedule.Add(s, c.credential)
 	return apply.Result{Offset: s.ID, TimeMs: s.CreatedMs, Incarnation: schedulePart.Incarnation(), DueMs: c.dueMs}
 }
@@ -92,8 +91,7 @@ func (m *Machine) scheduleRecord(c *schedule, e *apply.Effects) apply.Result {
 // see it.
 func (m *Machine) createSchedulePartition() *topicstate.LivePartition {
 	t := &topicstate.Topic{Name: topicstate.ScheduleTopic, Incarnation: m.topics.NewIncarnation(),
-		CreatedMs: m.next.TimeMs(),
-		Spec:      protocol.TopicSpec{Partitions: 1}}
+		CreatedMs: m.next.TimeMs(), Spec: protocol.TopicSpec{Partitions: 1}}
 	m.addPartitions(t)
 	m.topics.PutTopic(t)
 	return m.topics.Find(t.Partitions[0])

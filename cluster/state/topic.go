@@ -42,10 +42,8 @@ func (c *CreateTopics) Fields(f *codec.Fields) {
 	codec.List(f, &c.Names, protocol.FramePartitionsMax, func(f *codec.Fields, name *topic.Name) {
 		codec.Str(f, name, topic.MaxBytes)
 	})
-	codec.List(f, &c.Specs, len(c.Names), func(f *codec.Fields,
-		spec *protocol.TopicSpec) {
-		setting.Topic.Fields(f, spec, nil)
-	})
+	codec.List(f, &c.Specs, len(c.Names),
+		func(f *codec.Fields, spec *protocol.TopicSpec) { setting.Topic.Fields(f, spec, nil) })
 	f.Require(len(c.Specs) == len(c.Names), codec.ErrCount)
 	codec.Str(f, &c.By, field.PrincipalBytesMax)
 	codec.Uint(f, &c.TopicsMax)

@@ -23,8 +23,8 @@ type checker struct {
 // dryRun checks a command of one kind.
 type dryRun func(*checker, command) apply.Result
 
-// checks has the commands that Try can check. Their handlers call the same functions. Publishes are not tried, because
-// their outcome depends on earlier publishes that are still in flight.
+// checks has the commands that Try can check. Their handlers use the same checks, or the parts of them. Publishes are
+// not tried, because their outcome depends on earlier publishes that are still in flight.
 var checks = [256]dryRun{
 	kindCreateTopic:     checkBy((*checker).checkCreateTopic),
 	kindCreateTopics:    checkBy((*checker).checkCreateTopics),

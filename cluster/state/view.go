@@ -38,6 +38,6 @@ type View struct {
 // ClusterID is the id that Init set, or "".
 func (v *View) ClusterID() string { return v.clusterID }
 
-// Catalog returns a view with only the generation, the cluster version and the native groups. It can be kept for later
+// Catalog returns a view with only the timeline, the generation and the native groups. It can be kept for later
 // comparisons, without keeping the rest of an old state in memory.
 func (v *View) Catalog() *View { return &View{GroupView: v.OnlyGroups()} }

@@ -192,12 +192,12 @@ func (m *Machine) extendChain(known, added RenewalChain) apply.Result {
 		return apply.Result{Status: apply.StatusConflict, Text: "the serial number belongs to another identity"}
 	case len(l) > RenewalChainMax:
 		return apply.Result{Status: apply.StatusLimit, Limit: "renewals",
-			Text: fmt.Sprintf("%d renewals of this certificate are "+
-				"still valid, which is the limit; enrol each machine separately, and check its clock", RenewalChainMax-1)}
+			Text: fmt.Sprintf("%d renewals of this certificate are still valid, which is the limit; enrol each "+
+				"machine separately, and check its clock", RenewalChainMax-1)}
 	case full():
 		return apply.Result{Status: apply.StatusLimit, Limit: "certificates",
-			Text: fmt.Sprintf("the cluster keeps track of %d "+
-				"certificates, which is the limit; issue further ones with 'waxwing cert issue'", m.limits.RenewalChains)}
+			Text: fmt.Sprintf("the cluster keeps track of %d certificates, which is the limit; issue further ones "+
+				"with 'waxwing cert issue'", m.limits.RenewalChains)}
 	}
 
 	btree.Set(&m.renewalChains, l.ID(), l)

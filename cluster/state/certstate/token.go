@@ -82,8 +82,8 @@ func (m *Machine) CreateToken(c *CreateToken, _ *apply.Effects) apply.Result {
 	}
 	if !m.hasRoomForToken(c.Token.Creator.Principal) {
 		return apply.Result{Status: apply.StatusLimit, Limit: "tokens",
-			Text: fmt.Sprintf("%d of at most %d tokens have not expired "+
-				"yet, and this identity has used its share; wait until some do", btree.Len(&m.tokens), m.limits.Tokens)}
+			Text: fmt.Sprintf("%d of at most %d tokens have not expired yet, and this identity has used its share; "+
+				"wait until some do", btree.Len(&m.tokens), m.limits.Tokens)}
 	}
 
 	// The ID is a prefix of the hash, which the creator chooses. With a duplicate ID, a token could hide behind another.

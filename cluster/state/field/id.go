@@ -11,15 +11,15 @@ package field
 // things is newer.
 const (
 	ClusterNumberMax = 1<<12 - 1
-	IdCounterBits    = 40
-	IdMax            = 1<<53 - 1 // the highest integer that is safe for JSON readers that use doubles
+	IDCounterBits    = 40
+	IDMax            = 1<<53 - 1 // the highest integer that is safe for JSON readers that use doubles
 )
 
 // IsFutureID reports whether a counter whose next value is next has yet to assign id. That is false for the ids of
 // other clusters.
 func IsFutureID[ID ~uint64 | ~int64](id, next ID) bool {
-	return id >= next && id>>IdCounterBits == next>>IdCounterBits
+	return id >= next && id>>IDCounterBits == next>>IDCounterBits
 }
 
 // ValidID reports whether this cluster or another one can have given out id.
-func ValidID[ID ~uint64](id, next ID) bool { return id != 0 && id <= IdMax && !IsFutureID(id, next) }
+func ValidID[ID ~uint64](id, next ID) bool { return id != 0 && id <= IDMax && !IsFutureID(id, next) }

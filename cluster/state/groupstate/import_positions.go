@@ -332,8 +332,8 @@ func (m *Machine) Stage(c *StagePositions, name topic.Name) (isNew bool, _ apply
 		return false, apply.Result{}
 	case repeated || !c.follows(m.GroupView):
 		return false, apply.Result{Status: apply.StatusConflict,
-			Text: fmt.Sprintf("chunk %d of the positions in %s does not fit the "+
-				"chunks that were sent before; abort the import, and begin again", c.Number, name)}
+			Text: fmt.Sprintf("chunk %d of the positions in %s does not fit the chunks that were sent before; "+
+				"abort the import, and begin again", c.Number, name)}
 	}
 	if r, ok := m.checkGroupBytes(c.By, c.bytes()); !ok {
 		return false, r

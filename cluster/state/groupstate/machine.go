@@ -8,8 +8,8 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// Checker decides whether commands may be applied. It can change neither the partitions nor what identities use,
-// so a dry run can share those with the real machine.
+// Checker decides whether commands may be applied. One from ForDryRun can change neither the partitions nor what
+// identities use, so it can share those with the real machine. That of a Machine can only catch up with its entry.
 type Checker struct {
 	*GroupView
 	parts  topicstate.Live

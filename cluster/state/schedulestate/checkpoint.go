@@ -10,7 +10,7 @@ import (
 )
 
 func (s *Scheduled) item(f *codec.Fields) {
-	codec.UintMax(f, &s.ID, field.IdMax)
+	codec.UintMax(f, &s.ID, field.IDMax)
 	codec.UintMax(f, &s.At, math.MaxInt64)
 	codec.UintMax(f, &s.DueMs, field.TimeMsMax)
 	codec.UintMax(f, &s.NextMs, field.TimeMsMax)

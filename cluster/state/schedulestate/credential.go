@@ -39,7 +39,7 @@ type credentialItem struct {
 }
 
 func (it *credentialItem) Fields(f *codec.Fields) {
-	codec.UintMax(f, &it.record, field.IdMax)
+	codec.UintMax(f, &it.record, field.IDMax)
 	codec.Uint(f, &it.number)
 	f.BinInPlace(&it.encoded, CredentialBytesMax)
 }

@@ -301,8 +301,8 @@ func (m *Machine) finishTransaction(old *Transaction, phase TransactionPhase, e 
 	}
 
 	return &Transaction{ID: old.ID, Owner: certstate.Certificate{Principal: old.Owner.Principal},
-		ProducerEpoch: old.ProducerEpoch,
-		TimeoutMs:     old.TimeoutMs, Phase: phase, ChangedMs: m.TimeMs(), ChangedIndex: m.Applied()}
+		ProducerEpoch: old.ProducerEpoch, TimeoutMs: old.TimeoutMs, Phase: phase, ChangedMs: m.TimeMs(),
+		ChangedIndex: m.Applied()}
 }
 
 // SetTransaction adds or replaces a transactional id. Result.Count is 1 if that ends a transaction.

@@ -9,6 +9,7 @@ from typing import Any
 from ._native import original
 
 if hasattr(select, "POLLIN"):
+    _new_poll = original("select", "poll")
 
     class WaxwingSelector(selectors.BaseSelector):
         """Uses poll. A forked child shares an epoll instance with its parent, and could remove sockets from it.
@@ -17,7 +18,7 @@ if hasattr(select, "POLLIN"):
         """
 
         def __init__(self) -> None:
-            self._poll = original("select", "poll")()
+            self._poll = _new_poll()
             self._keys: dict[Any, selectors.SelectorKey] = {}
 
         def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
@@ -40,8 +41,8 @@ if hasattr(select, "POLLIN"):
             for descriptor, flags in self._poll.poll(None if timeout is None else max(timeout, 0) * 1000):
                 reading = selectors.EVENT_READ if flags & ~select.POLLOUT else 0
                 writing = selectors.EVENT_WRITE if flags & ~select.POLLIN else 0
-                key = self._keys[descriptor]
-                ready.append((key, (reading | writing) & key.events))
+                if key := self._keys.get(descriptor):
+                    ready.append((key, (reading | writing) & key.events))
             return ready
 
         def get_map(self) -> Mapping[Any, selectors.SelectorKey]:
