@@ -2,8 +2,6 @@
 version: "2"
 
 run:
-  # The default is the toolchain in go.mod, which a linter built with an older Go refuses.
-  go: "1.26"
   allow-parallel-runners: true
 
 issues:

@@ -11,7 +11,7 @@ CHECK   := fmt tidy vet lint-go lint-python lint-typescript demo test texts smok
 FULL    := workflows unused vuln static tls browser modules compose kafka race slow
 FULL    += celery life clients
 NIGHTLY := vuln short race-long slow-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3 vault
-NIGHTLY += runtimes shuffled sleepers celery-long soak-long fuzz-long
+NIGHTLY += shuffled sleepers celery-long soak-long fuzz-long
 
 # These parts of `make full` mostly wait for timeouts, so they run one after the other beside the rest. They must stay
 # together, because they share the tools of Python and Node.
@@ -42,7 +42,7 @@ MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/compat test/kubernetes te
 
 # All checks share one build of each package, without debug information. `make vet` runs all of vet, so go test need
 # not run a part of it. No test result comes from the cache. docs/internals/checks.md has the reasons.
-SHARED := $(CHECK) $(FULL) short race-long slow-long kubernetes runtimes shuffled sleepers celery-long soak
+SHARED := $(CHECK) $(FULL) short race-long slow-long kubernetes shuffled sleepers celery-long soak
 SHARED += soak-long fuzz fuzz-long
 $(SHARED): export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -vet=off -count=1
 $(SHARED): export CGO_ENABLED := 0
@@ -260,16 +260,6 @@ s3: ## the archive and the tier against versitygw, which is compiled first, and 
 
 vault: report ## the page about Vault, with a real one and its agents; needs root
 	@.ci/vault $(TEST) -count=1 -timeout 30m -run '^TestVaultPage$$' ./test/e2e
-
-# The releases of Python and of Node. The oldest must fit pyproject.toml and package.json.
-OLDEST_RUNTIMES := 3.11.0 20.5.1
-NEWEST_RUNTIMES := 3.15.1 26.10.0
-
-runtimes: ## `make clients` with the oldest and the newest Python and Node; needs micromamba
-	@command -v micromamba >/dev/null || { echo "SKIP runtimes: it needs micromamba"; exit 0; }; failed=0; \
-	.ci/step oldest .ci/runtimes $(OLDEST_RUNTIMES) $(MAKE) --no-print-directory clients || failed=1; \
-	.ci/step newest .ci/runtimes $(NEWEST_RUNTIMES) $(MAKE) --no-print-directory clients || failed=1; \
-	exit $$failed
 
 celery-long: ## jobs of an hour
 	@WAXWING_LONG_JOB_SECONDS=3600 $(MAKE) --no-print-directory celery ONLY=test_a_long_job

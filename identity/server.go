@@ -37,7 +37,7 @@ func (s *Source) newConfig(snap *snapshot, port Port, ticketKeys [][32]byte) *tl
 		Certificates:           []tls.Certificate{snap.certificate()},
 		ClientAuth:             tls.RequireAndVerifyClientCert,
 		ClientCAs:              snap.trust.roots,
-		NextProtos:             port.served(),
+		NextProtos:             port.protocols(),
 		SessionTicketsDisabled: port != ClientPort,
 		VerifyConnection:       func(cs tls.ConnectionState) error { return s.verify(port, cs) },
 	}
@@ -79,7 +79,7 @@ func (s *Source) checkConnection(port Port, cs tls.ConnectionState) error {
 		return &RefusedError{Reason: ReasonALPN,
 			Detail: fmt.Sprintf("the client did not offer a supported protocol (ALPN %q); this port speaks %v",
 				cs.NegotiatedProtocol,
-				port.served())}
+				port.protocols())}
 	}
 	_, err := s.examine(port, cs.PeerCertificates)
 	return err

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
 
 // Port is one of a node's ports.
@@ -47,15 +46,6 @@ func (p Port) protocols() []string {
 		return nil // Kafka clients send none
 	}
 	return []string{ALPNH2, ALPNHTTP}
-}
-
-// served are the ALPN protocols that a node offers on a port.
-func (p Port) served() []string {
-	if p == WebPort && !toolchain.ServesHTTP2() {
-		return []string{ALPNHTTP}
-	}
-
-	return p.protocols()
 }
 
 // speaks reports whether a port accepts a negotiated protocol. On the HTTPS port, none means HTTP/1.1.

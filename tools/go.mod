@@ -1,6 +1,6 @@
 module github.com/waxwing-mq/waxwing/tools
 
-go 1.26.6
+go 1.27.2
 
 tool (
 	github.com/rhysd/actionlint/cmd/actionlint

@@ -14,7 +14,7 @@ jobs:
       matrix: # the parts of FULL in the Makefile; compose has its own job
         part: [workflows, unused, vuln, static, slow, race, modules, clients, tls, kafka, browser, celery, life]
     container:
-      image: golang:1.26.8-bookworm
+      image: golang:1.27.5-bookworm
       options: --privileged --init # tests mount file systems, and wait until killed processes are gone
       env: # the checkout belongs to another user
         GIT_CONFIG_COUNT: 1
@@ -29,9 +29,10 @@ jobs:
         with:
           node-version-file: .node-version # Debian's is too old
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
-        with: # for RabbitMQ
+        with: # also for RabbitMQ
           micromamba-version: 2.9.0-0
           init-shell: none
+      - run: .ci/runtimes
       - run: make packages FOR=full
       - run: make full PARTS=${{ matrix.part }}
   compose: # the container has no Docker engine

@@ -13,12 +13,12 @@ jobs:
       fail-fast: false
       matrix: # the parts of NIGHTLY in the Makefile; together they would exceed the time of one job
         part: [vuln, short, race-long, slow-long, cross, test-peers, test-release, kubernetes, kafka-clients,
-          kafka-programs, s3, vault, runtimes, shuffled, sleepers, celery-long, soak-long]
+          kafka-programs, s3, vault, shuffled, sleepers, celery-long, soak-long]
         include: # all fuzz targets would exceed it, too
           - {part: fuzz-long, half: 1}
           - {part: fuzz-long, half: 2}
     container:
-      image: golang:1.26.8-bookworm
+      image: golang:1.27.5-bookworm
       options: --privileged --init # tests mount file systems, and wait until killed processes are gone
       env: # the checkout belongs to another user
         GIT_CONFIG_COUNT: 1
@@ -33,9 +33,10 @@ jobs:
         with:
           node-version-file: .node-version # Debian's is too old
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
-        with: # for SeaweedFS, RabbitMQ, Vault, Python, Node and .NET
+        with: # also for SeaweedFS, RabbitMQ, Vault and .NET
           micromamba-version: 2.9.0-0
           init-shell: none
-      - uses: dtolnay/rust-toolchain@1.95.0 # for the example in Rust
+      - uses: dtolnay/rust-toolchain@1.100.0 # for the example in Rust
+      - run: .ci/runtimes
       - run: make packages FOR=nightly
       - run: make nightly PARTS=${{ matrix.part }} HALF=${{ matrix.half }}

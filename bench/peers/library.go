@@ -39,10 +39,10 @@ type library struct {
 }
 
 const (
-	hasPython = `"${PYTHON:-python3}" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, %d))'`
-	hasNode   = `command -v npm && node -e 'process.exit(+(parseInt(process.versions.node) < 20))'`
-	getPython = "install Python 3.%d or later with venv, and name it in PYTHON if it is not python3"
-	getNode   = "install Node 20 or later, and npm"
+	hasPython = `"${PYTHON:-python3}" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))'`
+	hasNode   = `command -v npm && node -e 'process.exit(+(parseInt(process.versions.node) < 26))'`
+	getPython = "install Python 3.15 or later with venv, and name it in PYTHON if it is not python3"
+	getNode   = "install Node 26 or later, and npm"
 	hasRabbit = "command -v rabbitmq-server && command -v rabbitmqctl && command -v epmd"
 	getRabbit = "install micromamba, and put ../../.ci/rabbitmq before this command"
 
@@ -51,13 +51,13 @@ const (
 
 // libraries lists Waxwing's library first in each language. writeLibraries relies on that.
 var libraries = []library{
-	{"python", "waxwing-mq", startWaxwing, fmt.Sprintf(hasPython, 11), fmt.Sprintf(getPython, 11)},
-	{"python", "nats-py", natsKind(true, false), fmt.Sprintf(hasPython, 11), fmt.Sprintf(getPython, 11)},
-	{"python", "nats-core", natsKind(true, true), fmt.Sprintf(hasPython, 13), fmt.Sprintf(getPython, 13)},
+	{"python", "waxwing-mq", startWaxwing, hasPython, getPython},
+	{"python", "nats-py", natsKind(true, false), hasPython, getPython},
+	{"python", "nats-core", natsKind(true, true), hasPython, getPython},
 	{"node", "waxwing-mq", startWaxwing, hasNode, getNode},
 	{"node", "nats.js", natsKind(true, true), hasNode, getNode},
-	{"celery", "waxwing-mq", startWaxwing, fmt.Sprintf(hasPython, 11), fmt.Sprintf(getPython, 11)},
-	{"celery", "rabbitmq", startRabbitMQ, hasRabbit + " && " + fmt.Sprintf(hasPython, 11), getRabbit},
+	{"celery", "waxwing-mq", startWaxwing, hasPython, getPython},
+	{"celery", "rabbitmq", startRabbitMQ, hasRabbit + " && " + hasPython, getRabbit},
 }
 
 type language string

@@ -1,6 +1,6 @@
 // This folder has no Go code. Some npm packages do, and this file keeps them out of the main module's ./... pattern.
 module github.com/waxwing-mq/waxwing/client/typescript
 
-go 1.26.6
+go 1.27.2
 
 ignore node_modules

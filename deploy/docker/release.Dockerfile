@@ -3,7 +3,7 @@
 #   docker build -f deploy/docker/release.Dockerfile .
 #
 # Podman needs the full name of the image.
-FROM docker.io/library/golang:1.27.3 AS build
+FROM docker.io/library/golang:1.27.5 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

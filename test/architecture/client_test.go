@@ -15,7 +15,7 @@ func TestClientDependencies(t *testing.T) {
 	ours := []string{"protocol/batch", "client", "identity", "identity/renewalchain", "identity/renew",
 		"internal/durable", "internal/format", "internal/offsetmap", "internal/tick", "protocol", "internal/codec",
 		"client/internal/rpc", "protocol/topic", "internal/units", "protocol/recordjson", "internal/principal",
-		"internal/guard", "internal/toolchain", "protocol/idempotency", "identity/dname",
+		"internal/guard", "protocol/idempotency", "identity/dname",
 		"internal/safefile", "internal/secret", "internal/btree", "client/clientconfig", "internal/filelock",
 		"protocol/setting"}
 

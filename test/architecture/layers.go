@@ -34,7 +34,7 @@ var layers = [][]string{
 	{"identity/dname", "internal/bom", "internal/safefile", "internal/secret"},
 	{"internal/btree", "internal/chart", "internal/durable", "internal/failpoint", "internal/format", "internal/guard",
 		"internal/pagecache", "internal/prefetch", "internal/principal", "internal/offsetmap", "internal/coalesce",
-		"internal/filelock", "internal/publicroots", "internal/tick", "internal/toolchain", "internal/units",
+		"internal/filelock", "internal/publicroots", "internal/tick", "internal/units",
 		"storage/keyring", "cluster/internal/logrepeat", "cluster/internal/stdlog", "cmd/internal/owner",
 		"internal/yamlfile", "internal/progress"},
 	{"internal/background", "client/clientconfig"},

@@ -41,28 +41,11 @@ func BlockingPython(t testing.TB) Language {
 	return Language{"blocking", []string{python + ".venv/bin/python", python + "tests/program.py", "--blocking"}}
 }
 
-// EagerPython is the Python program with asyncio.eager_task_factory, which needs Python 3.12. If Foreign has installed
-// the library for an older one, it looks for another interpreter, also in pyenv. Without one, it skips the test.
+// EagerPython is the Python program with asyncio.eager_task_factory. Foreign installs it.
 func EagerPython(t testing.TB) Language {
 	t.Helper()
 	python := root(t) + "/client/python/"
-	own := python + ".venv/bin/python"
-	ofPyenv, _ := filepath.Glob(os.ExpandEnv("$HOME/.pyenv/versions/3.*/bin/python")) // the pattern is valid
-
-	for _, interpreter := range append([]string{own, "python3.14", "python3.13", "python3.12"}, ofPyenv...) {
-		err := exec.CommandContext(t.Context(), interpreter, "-c", "from asyncio import eager_task_factory").Run()
-		if err != nil {
-			continue
-		}
-
-		// The one dependency, msgpack, also works without the extension for its interpreter.
-		packages := run(t, own, "-c", "import sysconfig; print(sysconfig.get_path('platlib'))")
-		path := "PYTHONPATH=" + python + "src:" + packages
-		return Language{"eager", []string{"env", path, interpreter, python + "tests/program.py", "--eager"}}
-	}
-
-	t.Skip("it needs Python 3.12 or later")
-	return Language{}
+	return Language{"eager", []string{python + ".venv/bin/python", python + "tests/program.py", "--eager"}}
 }
 
 func root(t testing.TB) string {

@@ -1,6 +1,6 @@
 module github.com/waxwing-mq/waxwing/test/compat
 
-go 1.26.6
+go 1.27.2
 
 require (
 	golang.org/x/exp v0.0.0-20261211212107-2c960c75c82f

@@ -491,7 +491,6 @@ func TestDeadLettersFitMemory(t *testing.T) {
 // TestStalledRequestsFitMemory: 50 HTTP/2 connections open 32 requests each, with many headers. They never finish a
 // body, and take no answer. The node survives, and serves another identity.
 func TestStalledRequestsFitMemory(t *testing.T) {
-	webtest.NeedHTTP2(t)
 	suite.Need(t, suite.Full, "O-07")
 	const policy = `bindings:
   - {identity: spiffe://test.example/client/admin, allow: [{verbs: [observe]}, {verbs: [manage], topics: [">"]}]}

@@ -15,7 +15,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/toolchain"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -38,12 +37,6 @@ func TestScripts(t *testing.T) {
 			e.Setenv("GORACE", os.Getenv("GORACE"))
 			e.Values[brokerKey{}] = newBrokerProcess(t)
 			return nil
-		},
-		Condition: func(name string) (bool, error) {
-			if name != "http2" {
-				return false, fmt.Errorf("unknown condition %q", name)
-			}
-			return toolchain.ServesHTTP2(), nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
 			"broker":      scriptBroker,

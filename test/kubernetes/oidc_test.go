@@ -92,7 +92,9 @@ func (c *cluster) deployReplicas() {
 	deploy library 'del(.initContainers, .containers[0].env) | .containers[0].command = ["/workers/worker"] |
 		.containers[0].volumeMounts += [{name: "login", mountPath: "/login"}]'
 	deploy python 'host("usr"; "/usr"; "/usr") | host("lib"; "/lib/"; "/lib") | host("lib64"; "/lib64/"; "/lib64") |
-		.containers[0].command = ["/usr/bin/python3", "/workers/worker.py"]'
+		host("python"; "'"$(python3 -c 'import sys; print(sys.base_prefix)')"'"; "/python") |
+		.containers[0].env += [{name: "LD_LIBRARY_PATH", value: "/python/lib"}] |
+		.containers[0].command = ["/python/bin/python3", "/workers/worker.py"]'
 	kubectl -n shop rollout status deployment --timeout 5m`)
 }
 

@@ -330,7 +330,6 @@ func TestCompressedFetchFitsItsShareUnpacked(t *testing.T) {
 // Each stream of an HTTP/2 connection has its own share, because a client can stop reading one and go on with another.
 func TestSlowStreamsLeaveRoomInTheirConnection(t *testing.T) {
 	suite.Need(t, suite.Full)
-	webtest.NeedHTTP2(t)
 	withScene(t, withMemory(256<<20), func(t *testing.T, s *scene) {
 		s.fill("backlog", 1000, 4<<20)
 		s.fill("other", 1000, 1)
@@ -352,7 +351,6 @@ func TestSlowStreamsLeaveRoomInTheirConnection(t *testing.T) {
 // The bodies that one HTTP/2 connection sends at once leave room for the requests of other connections.
 func TestSlowUploadsLeaveRoomForOtherConnections(t *testing.T) {
 	suite.Need(t, suite.Full)
-	webtest.NeedHTTP2(t)
 	withScene(t, withMemory(256<<20), func(t *testing.T, s *scene) {
 		h := webtest.Dial(t, s.Nodes["n1"], sharedIdentity)
 		s.fill("t", 1000, 1)

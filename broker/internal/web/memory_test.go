@@ -22,7 +22,6 @@ import (
 
 // TestRightComesBeforeTheBody: no call waits for the body of a caller without its right.
 func TestRightComesBeforeTheBody(t *testing.T) {
-	webtest.NeedHTTP2(t) // With HTTP/1.1, net/http discards the start of the body before it answers.
 	inBubble(t, brokertest.Options{Policy: rightsPolicy()}, func(t *testing.T, c *brokertest.Cluster) {
 		h := webtest.Dial(t, c.Nodes["n1"], "nobody")
 		for _, call := range web.Calls() {
@@ -51,7 +50,6 @@ func TestRightComesBeforeTheBody(t *testing.T) {
 // TestOpenRequestsCountAgainstTheirIdentity: also without a memory limit, and also if the handler has only its answer
 // left to send.
 func TestOpenRequestsCountAgainstTheirIdentity(t *testing.T) {
-	webtest.NeedHTTP2(t)
 	o := brokertest.Options{Change: func(o *node.Options) {
 		o.Limits = node.DefaultLimits()
 		o.Limits.InFlightBytes, o.Limits.WindowBytes = 1<<20, 1<<20

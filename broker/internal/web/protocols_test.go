@@ -12,7 +12,6 @@ import (
 	"testing/synctest"
 
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/toolchain"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 	"github.com/waxwing-mq/waxwing/test/harness/webtest"
@@ -20,7 +19,6 @@ import (
 
 // TestProtocols calls with HTTP/2, and without ALPN. Each connection is one session.
 func TestProtocols(t *testing.T) {
-	webtest.NeedHTTP2(t)
 	c := brokertest.StartCluster(t, brokertest.Options{AllPorts: true})
 	for proto, h := range map[string]*webtest.Client{"HTTP/2.0": webtest.Dial(t, c.Nodes["n1"], "a"),
 		"HTTP/1.1": webtest.DialHTTP1(t, c.Nodes["n1"], "a")} {
@@ -42,7 +40,6 @@ func TestProtocols(t *testing.T) {
 
 // TestStreamsOfAConnection: the client needs a second HTTP/2 connection for the 33rd open request.
 func TestStreamsOfAConnection(t *testing.T) {
-	webtest.NeedHTTP2(t)
 	suite.Need(t, suite.Full)
 	inBubble(t, brokertest.Options{}, func(t *testing.T, c *brokertest.Cluster) {
 		h := webtest.Dial(t, c.Nodes["n1"], "a")
@@ -56,23 +53,14 @@ func TestStreamsOfAConnection(t *testing.T) {
 	})
 }
 
-// bestProtocol is the ALPN protocol that a client gets if it offers both.
-func bestProtocol() string {
-	if toolchain.ServesHTTP2() {
-		return identity.ALPNH2
-	}
-
-	return identity.ALPNHTTP
-}
-
-func TestOnlyASafeBuildOffersHTTP2(t *testing.T) {
+func TestHTTP2NeedsALPN(t *testing.T) {
 	inBubble(t, brokertest.Options{}, func(t *testing.T, c *brokertest.Cluster) {
 		answer := webtest.Dial(t, c.Nodes["n1"], "a").Open("GET", "/readyz", "")
-		if got := answer.TLS.NegotiatedProtocol; got != bestProtocol() {
-			t.Errorf("ALPN chose %q, want %q", got, bestProtocol())
+		if got := answer.TLS.NegotiatedProtocol; got != identity.ALPNH2 {
+			t.Errorf("ALPN chose %q, want %q", got, identity.ALPNH2)
 		}
 
-		// No build lets a client skip ALPN and begin with HTTP/2.
+		// A client cannot skip ALPN and begin with HTTP/2.
 		conn := dialTLS(t, c, c.PKI.Client("a"))
 		defer conn.Close()
 		fmt.Fprint(conn, http2Preface)
@@ -97,7 +85,6 @@ func appendHTTP2Frame(dst []byte, kind, flags byte, stream uint32, payload strin
 // TestChangesOfTheHeaderTableEndNoNode sends the requests of GO-2026-6617. A build that offers HTTP/2 without the fix
 // ends with a fatal error or a data race.
 func TestChangesOfTheHeaderTableEndNoNode(t *testing.T) {
-	webtest.NeedHTTP2(t)
 	suite.Need(t, suite.Full)
 
 	const (

@@ -84,7 +84,6 @@ func stalledReadBlocksNoOther(f *fixture) {
 
 // A request waits while its identity has too much left to read. That must not stop the reads of its connection.
 func TestWaitingRequestBlocksNoRead(t *testing.T) {
-	webtest.NeedHTTP2(t)
 	limits := session.DefaultLimits()
 	limits.InFlightBytes, limits.WindowBytes = limits.BatchBytes, limits.BatchBytes
 	withFixture(t, brokertest.Options{Limits: limits}, func(f *fixture) {

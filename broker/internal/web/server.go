@@ -17,7 +17,6 @@ import (
 	"github.com/waxwing-mq/waxwing/broker"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
 
 // headerBytes limits the headers of one request. The server closes the connection of a client that exceeds it.
@@ -80,7 +79,7 @@ func New(o Options) *Server {
 
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
-	protocols.SetHTTP2(toolchain.ServesHTTP2()) // off if this Go's HTTP/2 server is known to be unsafe
+	protocols.SetHTTP2(true)
 
 	s.http = &http.Server{
 		Protocols:         protocols,

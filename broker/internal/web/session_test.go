@@ -107,7 +107,7 @@ func TestConnectionsCountAgainstTheirIdentity(t *testing.T) {
 			Next  string
 		}
 		other.Do("GET", "/v1/clients", "").Want(200, "https (http/1.1)").Decode(&first)
-		other.Do("GET", "/v1/clients?page="+first.Next, "").Want(200, "https ("+bestProtocol()+")").Decode(&second)
+		other.Do("GET", "/v1/clients?page="+first.Next, "").Want(200, "https (h2)").Decode(&second)
 		if n := len(first.Items) + len(second.Items); n != 261 || second.Next != "" {
 			t.Errorf("%d clients, then %q", n, second.Next)
 		}

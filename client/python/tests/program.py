@@ -274,7 +274,7 @@ async def main() -> None:
     # Each open call of the blocking client needs a thread.
     asyncio.get_running_loop().set_default_executor(futures.ThreadPoolExecutor(1000))
 
-    if sys.version_info >= (3, 12) and flags.eager:
+    if flags.eager:
         asyncio.get_running_loop().set_task_factory(asyncio.eager_task_factory)
 
     lines = asyncio.StreamReader(limit=64 << 20)

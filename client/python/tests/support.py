@@ -34,7 +34,7 @@ def listens(address: str) -> bool:
         return probe.connect_ex(("127.0.0.1", int(address.rpartition(":")[2]))) == 0
 
 
-def background(work: Callable[[], T]) -> Future[T]:
+def background[T](work: Callable[[], T]) -> Future[T]:
     future: Future[T] = Future()
 
     def run() -> None:

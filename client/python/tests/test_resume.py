@@ -2,7 +2,6 @@
 
 import re
 import ssl
-import sys
 import time
 import urllib.request
 from contextlib import closing
@@ -134,21 +133,3 @@ def test_clients_resume_on_the_next_node() -> None:
                 # A new client tries the dead node first.
                 servers = [cluster.node(before.node)["client"], cluster.node(client.connect().node)["client"]]
                 assert resumes(cluster, {"servers": servers})
-
-
-@pytest.mark.skipif(sys.version_info >= (3, 13, 1), reason="this release has no leak")
-def test_an_old_python_takes_few_tickets(
-    waxwing_broker: Broker, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Each ticket that it takes from a connection leaks 6 KiB."""
-    own = issue(waxwing_broker, "orders", tmp_path)
-    tickets = _tls.Credentials(resolve(own))._tickets
-    assert not resumes(waxwing_broker, own)
-    (first,) = tickets.values()
-
-    assert resumes(waxwing_broker, own)
-    assert [ticket.session is first.session for ticket in tickets.values()] == [True]
-
-    monkeypatch.setattr(_tls, "time", SimpleNamespace(time=lambda: time.time() + 601))
-    assert resumes(waxwing_broker, own)
-    assert [ticket.session is first.session for ticket in tickets.values()] == [False]

@@ -4,32 +4,20 @@ import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import { createInterface } from "node:readline";
 import { Transform } from "node:stream";
-import { after as nodeAfter, test as nodeTest } from "node:test";
+import { test as nodeTest } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { Client } from "waxwing-mq";
+
+export { after } from "node:test";
 
 export const root = fileURLToPath(new URL("..", import.meta.url));
 export const binary = process.env.WAXWING_BINARY || "waxwing";
 export const exec = promisify(execFile);
 export const range = (length) => Array.from({ length }, (_, i) => `${i}`);
 
-const cleanups = [];
-let unfinishedTests = 0;
-
-export async function test(name, body) {
-  unfinishedTests++;
-  await nodeTest(name, { timeout: 180_000 }, body);
-
-  unfinishedTests--;
-  if (unfinishedTests === 0) {
-    for (const cleanup of cleanups) await cleanup();
-  }
-}
-
-/** Runs a function after a file's last test. Node 20.5 would wait until no child process is left, such as a broker. */
-export const after = process.version.startsWith("v20.5.") ? (cleanup) => cleanups.push(cleanup) : nodeAfter;
+export const test = (name, body) => nodeTest(name, { timeout: 180_000 }, body);
 
 export async function cli(broker, ...args) {
   return (await exec(binary, args, { env: { ...process.env, ...broker.env } })).stdout;

@@ -9,7 +9,6 @@ import (
 
 	"github.com/waxwing-mq/waxwing/cmd/internal/cli"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
 
 // NewVersionCommand returns `waxwing version`, which describes this program and needs no broker.
@@ -26,13 +25,9 @@ func NewVersionCommand(a *cli.App) *cobra.Command {
 				}
 			}
 
-			if !toolchain.ServesHTTP2() {
-				v["warning"] = toolchain.NoHTTP2Reason()
-			}
-
 			// The list gives the rows a fixed order, which the map does not have.
 			t := &cli.Table{}
-			for _, k := range []string{"version", "commit", "go", "platform", "cluster_version_max", "warning"} {
+			for _, k := range []string{"version", "commit", "go", "platform", "cluster_version_max"} {
 				if v[k] != "" {
 					t.Add(k, v[k])
 				}

@@ -26,7 +26,6 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/filelock"
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 	"github.com/waxwing-mq/waxwing/internal/tick"
-	"github.com/waxwing-mq/waxwing/internal/toolchain"
 )
 
 // NewCommand returns `waxwing serve`.
@@ -121,10 +120,6 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 		}
 		log.Warn("root runs this broker on the data folder of another user, who cannot open the new files; before that "+
 			"user runs it, give them back with chown -R", "folder", c.DataDir)
-	}
-
-	if !toolchain.ServesHTTP2() {
-		log.Warn(toolchain.NoHTTP2Reason())
 	}
 
 	o := NodeOptions(a.Version, c, log, fail)

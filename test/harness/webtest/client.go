@@ -7,13 +7,11 @@ import (
 	"encoding/json"
 	"io"
 	"net/http"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/identity/ca"
-	"github.com/waxwing-mq/waxwing/internal/toolchain"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 )
 
@@ -26,20 +24,11 @@ type Client struct {
 	t testing.TB
 }
 
-// Dial returns an HTTP/2 client of a node for spiffe://test.example/client/NAME. In a build that serves no HTTP/2 it
-// falls back to HTTP/1.1.
+// Dial returns an HTTP/2 client of a node for spiffe://test.example/client/NAME.
 func Dial(t testing.TB, n *brokertest.Node, name string) *Client {
 	h := DialHTTP1(t, n, name)
 	h.Transport.ForceAttemptHTTP2 = true
 	return h
-}
-
-// NeedHTTP2 skips t in a build that serves no HTTP/2.
-func NeedHTTP2(t testing.TB) {
-	t.Helper()
-	if !toolchain.ServesHTTP2() {
-		t.Skipf("%s serves no HTTP/2; `make full` runs this test with %s", runtime.Version(), toolchain.Pinned)
-	}
 }
 
 // DialHTTP1 is Dial with HTTP/1.1, and without ALPN.

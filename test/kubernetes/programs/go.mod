@@ -1,7 +1,7 @@
 // The programs of a Kubernetes cluster, for the tests in the folder above.
 module github.com/waxwing-mq/waxwing/test/kubernetes/programs
 
-go 1.26.6
+go 1.27.2
 
 tool (
 	go.etcd.io/etcd/server/v3

@@ -31,7 +31,7 @@ for release in 0.0.2 "$@"; do
   elif [ "$release" = workers ]; then
     CGO_ENABLED=0 go build -o "$dir/workers/" ./testdata/worker
     cp -r testdata/worker/worker.py ../../client/python/src/waxwing_mq "$dir/workers"
-    /usr/bin/python3 -m pip install --quiet --target "$dir/workers" "$(grep '^msgpack==' ../../client/python/requirements-check.txt)"
+    python3 -m pip install --quiet --target "$dir/workers" "$(grep '^msgpack==' ../../client/python/requirements-check.txt)"
   else
     build_release ../.. "$release" "$release"
     touch "$dir/$release/waxwing-mq-$release.tgz" # The page must not take the npm package for the chart.

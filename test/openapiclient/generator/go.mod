@@ -1,6 +1,6 @@
 module github.com/waxwing-mq/waxwing/test/openapiclient/generator
 
-go 1.26.6
+go 1.27.2
 
 tool github.com/oapi-codegen/oapi-codegen/v2/cmd/oapi-codegen
 

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
 from datetime import datetime
-from typing import Any, Self, TypeVar, Unpack
+from typing import Any, Self, Unpack
 
 from . import _health, _listing, _manage
 from ._connection import Session
@@ -40,10 +40,8 @@ from .records import (
     fields_of,
 )
 
-T = TypeVar("T")
 
-
-def _run(core: Core, work: Coroutine[Any, Any, T], timeout: Duration | None = None) -> Awaitable[T]:
+def _run[T](core: Core, work: Coroutine[Any, Any, T], timeout: Duration | None = None) -> Awaitable[T]:
     """Runs a coroutine in the engine's thread. The caller awaits the result in its own event loop."""
     return core.engine.submit(work, timeout)
 
@@ -331,7 +329,7 @@ class AsyncClient(BaseClient):
             await _run(core, change.send_some(core.engine))
         return change.count
 
-    async def _list(self, listing: _listing.Listing[T]) -> AsyncIterator[T]:
+    async def _list[T](self, listing: _listing.Listing[T]) -> AsyncIterator[T]:
         while listing.more:
             core = self._core()
             for entry in await _run(core, listing.next_page(core.engine)):

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from datetime import datetime
-from typing import Any, Self, TypeVar, Unpack
+from typing import Any, Self, Unpack
 
 from . import _health, _listing, _manage
 from ._connection import Session
@@ -39,10 +39,8 @@ from .records import (
     fields_of,
 )
 
-T = TypeVar("T")
 
-
-def _run(core: Core, work: Coroutine[Any, Any, T], timeout: Duration | None = None) -> T:
+def _run[T](core: Core, work: Coroutine[Any, Any, T], timeout: Duration | None = None) -> T:
     """Runs a coroutine in the engine's thread, and blocks until it has a result."""
     return core.engine.submit(work, timeout).result()
 
@@ -322,7 +320,7 @@ class Client(BaseClient):
             _run(core, change.send_some(core.engine))
         return change.count
 
-    def _list(self, listing: _listing.Listing[T]) -> Iterator[T]:
+    def _list[T](self, listing: _listing.Listing[T]) -> Iterator[T]:
         while listing.more:
             core = self._core()
             yield from _run(core, listing.next_page(core.engine))

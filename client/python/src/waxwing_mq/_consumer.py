@@ -78,7 +78,7 @@ class Settlement:
         self._fetcher.signal.block(self.done, self._fetcher.engine.config.timeout)
         self._report()
 
-    def __await__(self) -> Generator[Any, None, None]:
+    def __await__(self) -> Generator[Any]:
         self._fetcher.check_process()
         yield from self._fetcher.signal.wait(self.done, self._fetcher.engine.config.timeout).__await__()
         self._report()

@@ -12,7 +12,7 @@ import os
 import random
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
-from typing import Any, Literal, Protocol, TypeVar
+from typing import Any, Literal, Protocol
 
 from . import _wire as wire
 from ._config import Config, Server
@@ -31,7 +31,6 @@ from ._wire import Fields
 from .errors import ClosedError, ConfigError, Failure, RefusedError, UnavailableError, WaxwingError, unknown
 from .records import Duration
 
-T = TypeVar("T")
 State = Literal["idle", "connecting", "connected", "reconnecting", "refused", "closed"]
 
 _DIAL_SECONDS = 5
@@ -131,7 +130,7 @@ class Engine:
             with suppress(RuntimeError):  # The loop is closed.
                 self.loop.call_soon_threadsafe(function, *arguments, context=self._context)
 
-    def submit(self, work: Coroutine[Any, Any, T], timeout: Duration | None = None) -> Pending[T]:
+    def submit[T](self, work: Coroutine[Any, Any, T], timeout: Duration | None = None) -> Pending[T]:
         """Starts work from any thread. Pass `timeout` if the work limits itself to another time than the client's."""
         with self._closing:
             if self.closed:
@@ -139,7 +138,7 @@ class Engine:
                 raise ClosedError("the client is closed")
             return Pending(self, work, timeout)
 
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
         """Starts a task and keeps a reference to it, because the event loop has only a weak one."""
         task = self.loop.create_task(work)
         self._tasks.add(task)

@@ -103,7 +103,7 @@ is_held: Callable[[Lock], bool] = Lock._is_owned  # type: ignore[attr-defined]
 
 def verified_chain(tls: Any) -> list[dict[str, Any]]:
     """The server's certificate and its CAs, after a full handshake."""
-    # The public method of this name needs Python 3.13, and does not decode the certificates.
+    # The public method of this name does not decode the certificates.
     chain = _attribute(tls, "_sslobj", _PYTHON_RELEASE).get_verified_chain()
     return [cert.get_info() for cert in chain]
 
@@ -117,7 +117,7 @@ class UnpatchedLoop(BaseSelectorEventLoop):
         self.set_debug(False)  # In debug mode asyncio would call logging handlers in the engine's thread.
 
     def create_task(self, coro: Any, **options: Any) -> asyncio.Task[Any]:
-        """nest_asyncio replaces asyncio.Task with a class in which timeouts fail since Python 3.14."""
+        """nest_asyncio replaces asyncio.Task with a class in which timeouts fail."""
         return _asyncio.Task(coro, loop=self, **options)
 
     def _make_self_pipe(self) -> None:

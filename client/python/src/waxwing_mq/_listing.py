@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from . import _wire as wire
 from ._engine import Engine
@@ -11,10 +11,8 @@ from ._manage import GroupInfo, TopicInfo, group_of, topic_of
 from .errors import DeniedError
 from .records import DeadRecord, ScheduledRecord
 
-T = TypeVar("T")
 
-
-class Listing(ABC, Generic[T]):
+class Listing[T](ABC):
     """One pass through a list. The broker keeps nothing for it, so the caller may stop at any page."""
 
     def __init__(self, what: str, kind: int, **keys: Any) -> None:

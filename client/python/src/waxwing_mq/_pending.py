@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine, Generator
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from ._loop import Loop
 from ._native import monotonic
@@ -12,8 +12,6 @@ from ._signal import SLEEP_SECONDS_MAX, Signal
 from ._wire import seconds
 from .errors import unknown
 from .records import Duration
-
-T = TypeVar("T")
 
 # The engine has stalled if a caller has slept so often without a tick. A frozen process thus counts as one sleep.
 _STALLED_SLEEPS = 4
@@ -31,7 +29,7 @@ class Runner(Protocol):
     def deadline(self, timeout: float | None) -> float: ...
     def waits_for_caller(self) -> bool: ...
     def soon(self, function: Callable[..., object], *arguments: object) -> None: ...
-    def spawn(self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]: ...
+    def spawn[T](self, work: Coroutine[Any, Any, T]) -> asyncio.Task[T]: ...
 
 
 class Watchdog:
@@ -73,7 +71,7 @@ class Watchdog:
             raise unknown("wait for the outcome", STALLED, "timeout")
 
 
-class Pending(Generic[T]):
+class Pending[T]:
     """Work that runs in the engine's thread. Call `result`, or await it. Cancelling the waiter cancels the work.
 
     It replaces concurrent.futures.Future, whose locks do not work between a greenlet and a real thread.

@@ -14,7 +14,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Sequence
 from functools import partial
 from math import inf
-from typing import Any, TypeVar
+from typing import Any
 
 import msgpack
 
@@ -30,8 +30,6 @@ from ._unread import Tally, UnreadFailures
 from ._wire import Fields
 from .errors import ClosedError, Failure, UnavailableError, WaxwingError, shared_producer_error, unknown
 from .records import Ack, time_of
-
-T = TypeVar("T")
 
 _BATCH_BYTES = 1 << 20
 _RECORD_OVERHEAD = 64  # The memory of a record beyond its bytes. It also keeps a batch below 65,535 records.
@@ -211,7 +209,7 @@ class Producer:
         if self.engine.pid != os.getpid():
             raise ClosedError("the record belongs to the parent process, and only that learns its outcome")
 
-    def with_lock(self, function: Callable[..., T], *arguments: object) -> T:
+    def with_lock[T](self, function: Callable[..., T], *arguments: object) -> T:
         """Calls a function under the lock, for a thread of the program.
 
         A destructor may interrupt the lock's holder and wait for this very caller, for example in order to log. So the
@@ -589,7 +587,7 @@ class Producer:
             partition.producer = b""
             if sent := [index for index, sender in enumerate(batch.senders) if sender]:
                 batch.unread = dict.fromkeys(sent, self._unread.add(error, len(sent)))
-            if any(map(_is_worth_a_line, batch.records, batch.senders)):
+            if any(map(_is_worth_a_line, batch.records, batch.senders, strict=False)):
                 log.error(f"%d {_FAILED}: %s", len(batch.records), error)
 
         self._size -= batch.size

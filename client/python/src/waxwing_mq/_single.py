@@ -8,7 +8,7 @@ import struct
 import zlib
 from collections.abc import Callable, Coroutine, Sequence
 from datetime import datetime
-from typing import Any, NamedTuple, ParamSpec, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 import msgpack
 
@@ -17,9 +17,6 @@ from ._producer import Producer, Topic
 from ._wire import Fields
 from .errors import RejectedError, shared_producer_error
 from .records import Ack, Duration, Record, Scheduled, fields_of, time_of
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 _STALE = "recreated", "not_found"  # After these errors, the client's view of a topic may be out of date.
 
@@ -56,7 +53,7 @@ def _key_of(label: str, idempotency_key: str) -> bytes:
     return wire.digest(label, key)
 
 
-def _retry_if_topic_stale(write: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
+def _retry_if_topic_stale[**P, T](write: Callable[P, Coroutine[Any, Any, T]]) -> Callable[P, Coroutine[Any, Any, T]]:
     """Tries once more if the client's knowledge of a topic may have been out of date."""
 
     async def twice(*arguments: P.args, **keywords: P.kwargs) -> T:

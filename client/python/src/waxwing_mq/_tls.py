@@ -28,10 +28,6 @@ _CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----.+?-----END CERTIFICATE-
 _SHARED_CREDENTIALS_MAX = 64
 _SESSION_NAMES_MAX = 64  # For each set of credentials.
 
-# Before Python 3.13.1, each read of SSLObject.session may leak 6 KiB (gh-116810). So a ticket that works is replaced
-# only after this many seconds.
-_TICKET_REUSE = 600 if sys.version_info < (3, 13, 1) else 0
-
 
 def _file(source: Pem) -> Path | None:
     if isinstance(source, bytes) or (isinstance(source, str) and "-----BEGIN" in source):
@@ -58,7 +54,6 @@ class Ticket(NamedTuple):
     session: ssl.SSLSession
     expires: float
     """When the first certificate of the broker's chain expires. OpenSSL does not check that when it resumes."""
-    received: float
 
 
 class _Shared(NamedTuple):
@@ -127,7 +122,7 @@ class Credentials:
         check_hostname = not self._config.server_name.startswith("cn:")
         return _shared(cert, self._key, ca, self._config.trust_domain, check_hostname, os.getpid())
 
-    def with_roots_of(self, newer: "Credentials") -> "Credentials":
+    def with_roots_of(self, newer: Credentials) -> Credentials:
         """Returns this certificate with other roots. Falling back on it must not bring back a root that was removed."""
         cert, ca = self.texts
         if ca == newer.texts[1]:
@@ -196,20 +191,16 @@ class Credentials:
 
 def _next_ticket(tls: ssl.SSLObject, resumed: Ticket | None) -> Ticket | None:
     """Returns the ticket for the next connection. `resumed` is the one that this connection has used."""
-    now = time.time()
-    if resumed and 0 <= now - resumed.received < _TICKET_REUSE:
-        return resumed
-
     session = tls.session
     if not session or not session.has_ticket:
         return None
 
     # A resumed session has no chain, so it inherits the expiry.
     if resumed:
-        return Ticket(session, resumed.expires, now)
+        return Ticket(session, resumed.expires)
     with using_openssl:  # strptime has a global lock, too.
         expires = min(ssl.cert_time_to_seconds(cert["notAfter"]) for cert in verified_chain(tls))
-    return Ticket(session, expires, now)
+    return Ticket(session, expires)
 
 
 def _check_issuers(tls: ssl.SSLObject, trust_domain: str) -> None:

@@ -8,16 +8,16 @@ import inspect
 import os
 import sys
 import threading
+import traceback
 import types
 from abc import abstractmethod
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
-from typing import Any, Generic, TypedDict, TypeVar
+from typing import Any, TypedDict
 
 from ._engine import Engine
-from ._frames import frame_of, innermost_frames, stack_from
 from ._log import log
 from ._native import Lock, current_greenlet, green_library, monotonic, thread_id
 from ._pending import Watchdog
@@ -25,8 +25,6 @@ from ._stream import Stream
 from ._termination import stopped_by_signals, wake_for_signals
 from .errors import ClosedError, Postpone, Reject, Retry
 from .records import Duration, Message, Request
-
-Job = TypeVar("Job", bound=Message | Request)
 
 _NO_SPAN = nullcontext()
 
@@ -45,7 +43,7 @@ class WorkerOptions(TypedDict, total=False):
     """Stop and return at SIGTERM or SIGINT, and then stop the other workers too. It works only in the main thread."""
 
 
-class Slot(Generic[Job]):
+class Slot[Job: Message | Request]:
     """One task or thread that runs handlers."""
 
     def __init__(self) -> None:
@@ -66,13 +64,15 @@ class Slot(Generic[Job]):
         frames: list[types.FrameType | None] = []  # The innermost comes first.
         coroutine = self.awaitable
         while getattr(coroutine, "cr_suspended", False):
-            frames.insert(0, frame_of(coroutine, "cr_frame"))
+            frames.insert(0, coroutine.cr_frame)
             coroutine = coroutine.cr_await
 
         # A greenlet has a frame of its own only while it waits.
-        innermost = frame_of(self.greenlet, "gr_frame") or innermost_frames().get(self.thread_id)
+        innermost = getattr(self.greenlet, "gr_frame", None)
+        if not innermost and self.thread_id != thread_id():  # A frame that refers to itself would never be freed.
+            innermost = sys._current_frames().get(self.thread_id)
         if innermost and not frames:
-            frames = list(stack_from(innermost))
+            frames = [frame for frame, _ in traceback.walk_stack(innermost)]
 
         stack = None
         for frame in filter(None, frames):  # A coroutine that has just ended has no frame.
@@ -93,7 +93,7 @@ class Slot(Generic[Job]):
             self.task.cancel()
 
 
-class Worker(Stream, Generic[Job]):
+class Worker[Job: Message | Request](Stream):
     _group = ""  # A responder has none.
 
     __slots__ = ("lock",)  # See Lock.
@@ -277,7 +277,7 @@ class Worker(Stream, Generic[Job]):
         if slot.task.cancelling() <= int(slot.cancelled):
             return False
 
-        # The count alone proves nothing: before Python 3.13, a TaskGroup that fails leaves it raised.
+        # The count alone proves nothing: a handler may cancel its own task, and then handle that.
         is_cancelled = isinstance(error, asyncio.CancelledError) and not slot.cancelled
         if not is_cancelled and not self._caller.cancelling():
             return False
@@ -368,7 +368,7 @@ class Worker(Stream, Generic[Job]):
 
 
 @types.coroutine
-def _within(context: contextvars.Context, work: Coroutine[Any, Any, None]) -> Generator[Any, None, None]:
+def _within(context: contextvars.Context, work: Coroutine[Any, Any, None]) -> Generator[Any]:
     """Awaits work, and runs each of its steps in a context. A task would do that too, but costs turns of the loop."""
     error = None
     while True:

@@ -5,13 +5,6 @@ import { readFileSync } from 'node:fs'
 import { createInterface } from 'node:readline'
 import { Consumer, Producer } from '@platformatic/kafka'
 
-// The library asks for Node 22, and Debian has Node 20. It misses only this function there.
-Promise.withResolvers ??= () => {
-  const result = {}
-  result.promise = new Promise((resolve, reject) => Object.assign(result, { resolve, reject }))
-  return result
-}
-
 const job = JSON.parse(process.argv.at(-1))
 
 const print = event => console.log(JSON.stringify(event))

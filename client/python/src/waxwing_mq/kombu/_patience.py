@@ -7,7 +7,7 @@ import threading
 import traceback
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any, Literal, NoReturn, TypeVar
+from typing import Any, Literal, NoReturn
 
 from celery import current_app, current_task
 from celery.exceptions import Reject, SoftTimeLimitExceeded
@@ -22,8 +22,6 @@ from .._single import Singles
 from .._wire import Fields
 from ..errors import RejectedError, UnavailableError, UnknownOutcomeError, WaxwingError, unknown
 from ._stalls import is_spawned_child, note_stall, noting_stalls, stalled_since
-
-T = TypeVar("T")
 
 _CLOSED_SECONDS = 3  # This covers a quick restart, and leaves time for kombu's own retries.
 
@@ -132,12 +130,12 @@ def single_timeout(engine: Engine) -> Iterator[None]:
         raise TimedOut(str(error)) from error
 
 
-def repeat_in_task(engine: Engine, call: Callable[[], T]) -> T:
+def repeat_in_task[T](engine: Engine, call: Callable[[], T]) -> T:
     """For the calls that prepare a send. A worker also makes them when it starts, and there Celery's settings apply."""
     return repeat_in_worker(engine, call) if current_task else call()
 
 
-def repeat_in_worker(engine: Engine, call: Callable[[], T]) -> T:
+def repeat_in_worker[T](engine: Engine, call: Callable[[], T]) -> T:
     """In a worker or beat, repeats a call that has had no effect, for as long as its error deserves."""
     if not _is_worker or in_event_loop():
         return call()
@@ -151,7 +149,7 @@ def repeat_in_worker(engine: Engine, call: Callable[[], T]) -> T:
         raise
 
 
-def _repeat(engine: Engine, call: Callable[[], T]) -> T:
+def _repeat[T](engine: Engine, call: Callable[[], T]) -> T:
     deadline = math.inf  # For the errors with bounded patience, from the first of them.
     failures = 0
     while True:

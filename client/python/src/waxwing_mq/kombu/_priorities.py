@@ -146,7 +146,7 @@ class Priorities:
     def _possibly_hidden(self, queue: str) -> set[int]:
         try:
             group = self._client.describe_group(queue)
-        except (DeniedError, NotFoundError):
+        except DeniedError, NotFoundError:
             return set()
         return _ranked(queue, group) if group.incomplete else set()
 
