@@ -69,7 +69,7 @@ const (
 type RecordInGroup struct {
 	Group    string      `json:"group"`
 	Kafka    bool        `json:"kafka" doc:"A Kafka group knows only whether the offset is committed."`
-	State    RecordState `json:"state" doc:"waiting, running, retrying, finished, dead, expired, skipped, lost or settled."`
+	State    RecordState `json:"state" doc:"waiting, running, retrying, finished, dead, expired, skipped, lost, settled."`
 	Detail   string      `json:"detail,omitempty" doc:"More about the state, for people."`
 	Attempts uint64      `json:"attempts" doc:"Deliveries that count, with a running one; 0 for a finished record."`
 	Error    string      `json:"error,omitempty" doc:"Why the last delivery has failed; only for consumers of the group."`

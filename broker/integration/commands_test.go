@@ -129,7 +129,7 @@ func FuzzCommands(f *testing.F) {
 	n := brokertest.Start(f, brokertest.Options{})
 	r := n.Dial(f, longestClient())
 	seeds := commandFrames(r)
-	if len(seeds) != 26 {
+	if len(seeds) != 27 {
 		f.Fatalf("%d seeds", len(seeds))
 	}
 

@@ -190,7 +190,7 @@ func TestEveryKindNeedsItsRight(t *testing.T) {
 			denied := brokertest.Code(m) == protocol.CodeDenied
 			onTopic := v.HasResource() && v != policy.Transact
 			enough := verb == v.String() && v != policy.Import // An import needs manage and publish as well.
-			may := enough || k == protocol.KindTopicGet && onTopic ||
+			may := enough || (k == protocol.KindTopicGet || k == protocol.KindRecordGet) && onTopic ||
 				k == protocol.KindTopicCheck && (onTopic || v == policy.Admin) ||
 				k == protocol.KindGroupPreview && (v == policy.Consume || v == policy.Manage || v == policy.Admin) ||
 				k == protocol.KindGroupGet && v == policy.Consume || v == policy.Issue &&

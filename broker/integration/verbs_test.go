@@ -60,7 +60,8 @@ func TestDescribeShowsLagButNoRecords(t *testing.T) {
 		for path, text := range map[string]string{"/v1/topics": "orders", "/v1/groups": "billing",
 			"/v1/groups/billing": `"lag":{"records":1`, "/v1/groups/legacy": `"lag":{"records":1`,
 			"/groups": "billing", "/group?name=billing": "<dt>Lag</dt><dd>≥ 1<",
-			"/topic?name=orders": "This needs the permission subscribe"} {
+			"/topic?name=orders":            "This needs the permission subscribe",
+			"/record?topic=orders&offset=0": "This needs the permission subscribe"} {
 			body := h.Do("GET", path, "").Want(200, text).Body
 			if body = strings.ReplaceAll(body, `type="hidden"`, ""); strings.Contains(body, "secret") ||
 				strings.Contains(body, `hidden"`) || strings.Contains(body, ">hidden") {
@@ -68,7 +69,7 @@ func TestDescribeShowsLagButNoRecords(t *testing.T) {
 			}
 		}
 		for _, path := range []string{"/v1/topics/orders/records", "/v1/groups/billing/dead-letters", "/v1/groups/hidden",
-			"/record?topic=orders&offset=0"} {
+			"/record?topic=orders&offset=0&as=file"} {
 			h.Do("GET", path, "").Want(403)
 		}
 

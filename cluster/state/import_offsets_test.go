@@ -169,7 +169,7 @@ func (r *removal) stage(number int, chunk []byte) []byte {
 }
 
 func (r *removal) plan() *groupstate.RestoredOffsets {
-	plan, err := r.l.m.View().PlanRestoredOffsets(r.id, r.as, apply.MemoryBytesFull,
+	plan, err := r.l.m.View().PlanRestoredOffsets(r.id, r.as, r.l.m.View().LeastMemory(),
 		func(group topic.Name) bool { return group != r.denied })
 	if err != nil {
 		r.l.t.Fatal(err)

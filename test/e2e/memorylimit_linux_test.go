@@ -30,7 +30,6 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
-	"github.com/waxwing-mq/waxwing/test/harness/webtest"
 )
 
 // smallestMemory reads the least memory of a node from the sizing table.

@@ -63,8 +63,9 @@ func createAndPublish(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 	see(t, post(shop, path, "body", "x", "header_name", "waxwing-x", "header_value", "1"), 400, "waxwing-")
 	see(t, post(shop, path, "body", "only more rows", "more", ""), 200, "only more rows", "!Published")
 	for range 2 { // A double click sends the form twice.
-		see(t, post(shop, path, "nonce", "n", "key", "k", "body", "one\r\ntwo", "header_name", "region ", "header_value", " eu",
-			"header_name", "", "header_value", "", "header_name", "b", "header_value", "c=d"), 200, "Published")
+		see(t, post(shop, path, "nonce", "n", "key", "k", "body", "one\r\ntwo", "header_name", "region ",
+			"header_value", " eu", "header_name", "", "header_value", "", "header_name", "b", "header_value", "c=d"),
+			200, "Published")
 	}
 	got := ops.Do("GET", "/v1/topics/orders.made/records", "").Want(200, `"key":"k","headers":[{"name":"region",`+
 		`"value":"eu"},{"name":"b","value":"c=d"}],"body":"one\ntwo","publisher":"spiffe://test.example/client/shop"`)

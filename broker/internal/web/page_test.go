@@ -188,7 +188,8 @@ func drafts(t *testing.T, s *pagetest.Site, ops *webtest.Client) {
 		"give manage a rule of its own")
 	see(t, submit("[publish]", "[publish, admin]", ""), 200, "1 change + spiffe://test.example/client/shop")
 	see(t, submit("auto_create:", "quotas: [{topics: a, storage: 1GiB}]\r\nauto_create:", ""), 200, "~ quotas change")
-	checked := find(see(t, submit("secret", "us", ""), 200, "4 changes", "orders.secret", "orders.us"), `name="apply" value="(.*?)"`)[0]
+	checked := find(see(t, submit("secret", "us", ""), 200, "4 changes", "orders.secret", "orders.us"),
+		`name="apply" value="(.*?)"`)[0]
 	see(t, submit("secret", "other", checked), 200, "Not applied")
 	for range 2 { // A double click sends the form twice.
 		see(t, submit("secret", "us", checked), 200, "was applied. Policy", "Version 2")

@@ -213,7 +213,7 @@ func TestOperatorFreesTheKeyOfAFailedJob(t *testing.T) {
 func TestARecordThatIsNoJobCannotBeSetAside(t *testing.T) {
 	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
 		ops := s.Client("ops")
-		ops.Do("PUT", "/v1/groups/eu", `{"topics":["orders.eu"],"filter_headers":[{"name":"region","value":"eu"}]}`).Want(201)
+		ops.Do("PUT", "/v1/groups/eu", `{"topics":["orders.eu"],"filter_headers":[{"name":"region","value":"eu"}]}`).Want(200)
 		s.Publish("orders.eu", client.Record{TTL: time.Second})
 		time.Sleep(2 * time.Second)
 
@@ -225,11 +225,11 @@ func TestARecordThatIsNoJobCannotBeSetAside(t *testing.T) {
 
 func TestALongErrorKeepsItsLastLine(t *testing.T) {
 	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
-		s.publishJobs("run")
-		jobs, _ := s.take("billing", 1)
-		clienttest.Check(s.t, jobs[0].Term(s.t.Context(), "Traceback"+strings.Repeat("\n  File ü", 200)+"\nKeyError"))
+		s.publishJobs("succeed", "succeed", "succeed", "run")
+		jobs, _ := s.take("billing", 4)
+		clienttest.Check(s.t, jobs[3].Term(s.t.Context(), "Traceback"+strings.Repeat("\n  File ü", 200)+"\nKeyError"))
 
-		got := s.stateOf("billing", 0).Error
+		got := s.stateOf("billing", 3).Error
 		if !strings.HasPrefix(got, "Traceback") || !strings.HasSuffix(got, "\nKeyError") {
 			s.t.Errorf("got the error %q", got)
 		}

@@ -66,9 +66,10 @@ func loadRecord(req *pageRequest) (any, error) {
 		return nil, err
 	}
 
+	rows := []recordRow{{Partition: uint32(partition), Offset: int64(offset)}}
 	p := &recordPage{Topic: name, Partition: uint32(partition), Offset: int64(offset), Back: link("topic", "name", name),
 		URL:      link("record", "topic", name, "partition", partition, "offset", offset),
-		Commands: readCommands(req.Host, name, search.Query{}, []recordRow{{Partition: uint32(partition), Offset: int64(offset)}})}
+		Commands: readCommands(req.Host, name, search.Query{}, rows)}
 
 	as := req.Query("as")
 	if as == "file" {
