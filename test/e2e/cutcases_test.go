@@ -19,6 +19,7 @@ const (
 	withRecords    = "topic create $N; pub $N body -k key -n 2"
 	withGroup      = withRecords + "; group create $N $N --max-deliver 1"
 	withDeadRecord = withGroup + "; sub -g $N --exec false -n 2"
+	withRetry      = withGroup + "; group alter $N --max-deliver 5 --backoff 1h; sub -g $N --exec false -n 1"
 	readRecords    = "sub $N --from earliest --stop-at-end -o raw"
 	showGroupJSON  = "group show $N -o json"
 	newIdentity    = "spiffe://site.example/client/$N"
@@ -72,6 +73,10 @@ var commandCases = []commandCase{
 	{line: "dlq peek $N", setup: withDeadRecord, shows: `(?s)body.*body`},
 	{line: "dlq replay $N", setup: withDeadRecord, check: "dlq ls $N", lacks: "$N"},
 	{line: "dlq purge $N", setup: withDeadRecord, check: "dlq ls $N", lacks: "$N"},
+
+	{line: "record status $N/0@0", setup: withDeadRecord, shows: "dead"},
+	{line: "record retry $N $N/0@0", setup: withRetry, check: "record status $N/0@0", shows: "due now"},
+	{line: "record set-aside $N $N/0@0", setup: withRetry, check: "record status $N/0@0", shows: "dead"},
 
 	{line: "apply -f -", input: "topics: {$N: {}}\ngroups: {$N: {topics: [$N]}}", check: "group ls", shows: "$N"},
 	{line: "export", setup: "topic create $N", shows: "$N"},

@@ -338,6 +338,7 @@ func TestMetricsAreDocumented(t *testing.T) {
 		"waxwing_cluster_divergent_segments": true, "waxwing_storage_checkpoint_bytes": true,
 		"waxwing_raft_peer_contact_seconds": true, "waxwing_raft_peer_lag_entries": true} // of a leader with others
 	lazy["waxwing_oidc_key_fetches_total"] = true // of an issuing node
+	lazy["waxwing_group_settle_seconds"] = true   // of a group that is in use
 	lazy["waxwing_queue_full_ratio"] = true       // of a queue with a limit
 
 	for _, m := range regexp.MustCompile("`(waxwing_\\w+)").FindAllStringSubmatch(string(doc), -1) {

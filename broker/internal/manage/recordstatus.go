@@ -239,6 +239,9 @@ func (q *recordInquiry) describeUnsettled(r *protocol.RecordInGroup, g *groupsta
 		if r.Attempts == 0 {
 			r.Detail = "It was postponed, and has not failed."
 		}
+		if past.DueMs <= q.caller.Node.Replica.LogTimeMs() {
+			r.Detail = strings.TrimSpace(r.Detail + " It is due now.")
+		}
 	case q.isRemoved:
 		r.State = protocol.RecordSkipped
 		r.Detail = "Readers get no record at this offset."
