@@ -250,7 +250,7 @@ func countFailing(cursor *groupstate.Cursor) (failing uint64) {
 	seen := 0
 	for _, a := range cursor.Attempts() {
 		switch {
-		case a.LastPostponed:
+		case PostponedByWorker(a):
 		case a.Counted(a.Count) > 1:
 			failing++
 		default:

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
@@ -201,6 +202,14 @@ func (c *coordinator) seize(g *groupstate.Group, operator lease.Member,
 	return items, stale, nil
 }
 
+// retriedPrefix begins the reason of a failed record whose delay an operator has ended.
+const retriedPrefix = "retried by an operator: "
+
+// PostponedByWorker reports whether a record's last real delivery was postponed, and so has not failed.
+func PostponedByWorker(a groupstate.Attempt) bool {
+	return a.LastPostponed && !strings.HasPrefix(a.Reason, retriedPrefix)
+}
+
 // operatorSettlement returns the settlement for one record. Both kinds keep its last error and its count of attempts.
 func operatorSettlement(m *protocol.LeaseOperate, r lease.Record, past groupstate.Attempt) groupstate.Settlement {
 	s := groupstate.Settlement{Partition: r.Partition, Offset: r.Offset, Count: 1, Attempt: past.Count}
@@ -209,6 +218,9 @@ func operatorSettlement(m *protocol.LeaseOperate, r lease.Record, past groupstat
 		s.Op = groupstate.SettlePostpone
 		s.Attempt++
 		s.Reason = past.Reason
+		if !past.LastPostponed {
+			s.Reason = retriedPrefix + past.Reason
+		}
 		return s
 	}
 

@@ -92,8 +92,13 @@ func (j *judge) failing() *protocol.GroupTrouble {
 	if j.Lag.Failing == 0 || j.isPaused() {
 		return nil
 	}
+
+	count := jobs(j.Lag.Failing)
+	if j.Lag.Retries > j.Lag.Failing { // The others have failed once, or were not counted.
+		count = "at least " + count
+	}
 	return &protocol.GroupTrouble{Kind: protocol.TroubleFailing, Jobs: j.Lag.Failing,
-		Text: fmt.Sprintf("It is retrying %s without success.", jobs(j.Lag.Failing)),
+		Text: fmt.Sprintf("It is retrying %s without success.", count),
 		Next: fmt.Sprintf("Read the errors with 'waxwing group show %s', and repair the worker or what it calls. "+
 			"'waxwing record set-aside' gives up on a job.", j.argument())}
 }
@@ -115,7 +120,7 @@ func (j *judge) stalled() *protocol.GroupTrouble {
 	return &protocol.GroupTrouble{Kind: protocol.TroubleStalled, Jobs: j.Lag.Overdue,
 		Text: fmt.Sprintf("It waits for %s whose scheduled time has passed, but that the broker cannot publish.",
 			jobs(j.Lag.Overdue)),
-		Next: "'waxwing schedule ls' shows why. Restore the publisher's permission, or cancel the records."}
+		Next: "'waxwing group show' says why. Restore the publisher's permission, or cancel the records."}
 }
 
 func (j *judge) stalledKafkaGroup() *protocol.GroupTrouble {

@@ -54,7 +54,7 @@ func addWork(c *session.Caller, view *state.View, g *groupstate.Group, info *pro
 					continue
 				}
 
-				if a.LastPostponed {
+				if group.PostponedByWorker(a) {
 					r.Postponed = true
 					r.Attempt++ // Show the attempt that the member has seen.
 				}

@@ -10,6 +10,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -19,7 +20,7 @@ func ChangeRecords(c *session.Caller, m *protocol.RecordChange) (protocol.Messag
 	switch {
 	case m.Op != protocol.RecordRetry && m.Op != protocol.RecordSetAside:
 		return nil, apierror.Invalid("unknown operation %d; 1 retries records, 2 sets them aside", m.Op)
-	case m.All == (m.Topic != ""):
+	case m.All == (m.Topic != ""), m.All && (m.Partition != 0 || m.Offset != 0):
 		return nil, apierror.Invalid("name either one record or all retries")
 	}
 
@@ -72,7 +73,7 @@ func recordsToChange(c *session.Caller, view *state.View, g *groupstate.Group,
 	m *protocol.RecordChange) (records []protocol.HeldRecord, _ *apierror.Error) {
 	if !m.All {
 		name := topic.Name(m.Topic)
-		if fail := mayChangeRecords(c, g, name); fail != nil {
+		if fail := mayChangeRecords(c, g, name, m.Op); fail != nil {
 			return nil, fail
 		}
 
@@ -99,7 +100,7 @@ func recordsToChange(c *session.Caller, view *state.View, g *groupstate.Group,
 		if len(records) == before {
 			continue
 		}
-		if fail := mayChangeRecords(c, g, t.Name); fail != nil {
+		if fail := mayChangeRecords(c, g, t.Name, m.Op); fail != nil {
 			return nil, fail
 		}
 	}
@@ -151,7 +152,7 @@ func appendRetries(records []protocol.HeldRecord, view *state.View, g *groupstat
 }
 
 // mayChangeRecords checks the permissions on a topic, beside manage on the group.
-func mayChangeRecords(c *session.Caller, g *groupstate.Group, name topic.Name) *apierror.Error {
+func mayChangeRecords(c *session.Caller, g *groupstate.Group, name topic.Name, op uint8) *apierror.Error {
 	if fail := c.Require(session.Describing, name); fail != nil {
 		return fail
 	}
@@ -159,6 +160,15 @@ func mayChangeRecords(c *session.Caller, g *groupstate.Group, name topic.Name) *
 	// The result would tell the caller whether the group's filters match the record.
 	if !seesWork(c.Subject(), g, name) {
 		return c.Require(session.Subscribing, name)
+	}
+
+	// A dead letter is a copy of the record, in a topic that the caller may have chosen.
+	writesCopy := op == protocol.RecordSetAside && g.Spec.DeadLetter != ""
+	may := func(v policy.Verb) bool { return c.Subject().Decide(v, name).Allow }
+	if writesCopy && !may(policy.Consume) && !may(policy.Manage) {
+		if fail := c.Require(session.Subscribing, name); fail != nil {
+			return fail
+		}
 	}
 	return c.RequireOnQueue(name, g.Name)
 }

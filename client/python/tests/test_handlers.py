@@ -15,6 +15,7 @@ from support import PATIENCE, background, fill, line, output_of, program, respon
 
 import waxwing_mq as mq
 from waxwing_mq import AsyncClient, Client, Delivery
+from waxwing_mq._worker import reason_of
 
 tenant: contextvars.ContextVar[object] = contextvars.ContextVar("tenant")
 
@@ -221,3 +222,8 @@ def test_a_worker_that_dies_inside_the_library_raises_and_logs(
     with pytest.raises(ZeroDivisionError):
         asyncio.run(main())
     assert "the worker has failed" in caplog.text
+
+
+def test_the_reason_names_the_errors_of_a_task_group() -> None:
+    error = ExceptionGroup("unhandled", [ValueError("no iban"), ExceptionGroup("inner", [KeyError(7)])])
+    assert reason_of(error) == "ExceptionGroup: unhandled: ValueError: no iban; ExceptionGroup: inner: KeyError: 7"

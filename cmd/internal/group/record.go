@@ -83,7 +83,13 @@ func showRecordStatus(a *cli.App, status *client.RecordStatus) error {
 		if g.State == protocol.RecordRunning {
 			detail = fmt.Sprintf("with %s at %s", cli.OrDash(g.Identity), cmp.Or(g.Address, "an unknown address"))
 		}
-		t.Add(g.Group, string(g.State), g.Attempts, cli.FormatTime(g.Time), cli.OrDash(detail))
+
+		// A group forgets the attempts of a record once that is finished.
+		attempts := fmt.Sprint(g.Attempts)
+		if g.State == protocol.RecordFinished || g.State == protocol.RecordSettled {
+			attempts = "-"
+		}
+		t.Add(g.Group, string(g.State), attempts, cli.FormatTime(g.Time), cli.OrDash(detail))
 	}
 	if err := a.Print(status, t); err != nil || a.Flags.Output == "json" {
 		return err

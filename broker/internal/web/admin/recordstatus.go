@@ -47,10 +47,10 @@ func getRecordStatus(r *api.Request) (none protocol.RecordStatus, _ error) {
 }
 
 type recordSelection struct {
-	Topic     string `json:"topic,omitempty"`
-	Partition uint32 `json:"partition,omitempty"`
-	Offset    *int64 `json:"offset,omitempty" doc:"Required with topic."`
-	All       bool   `json:"all,omitempty" doc:"Instead of one record: all that have failed and wait for a retry."`
+	Topic     string  `json:"topic,omitempty"`
+	Partition *uint32 `json:"partition,omitempty" doc:"By default 0."`
+	Offset    *int64  `json:"offset,omitempty" doc:"Required with topic."`
+	All       bool    `json:"all,omitempty" doc:"Instead of one record: all that have failed and wait for a retry."`
 }
 
 type changedRecords struct {
@@ -59,12 +59,14 @@ type changedRecords struct {
 
 func changeRecords(op uint8) func(*api.Request, *recordSelection) (changedRecords, error) {
 	return func(r *api.Request, body *recordSelection) (changedRecords, error) {
-		if body.All == (body.Offset != nil) {
+		if body.All == (body.Offset != nil) || body.All && body.Partition != nil {
 			return changedRecords{}, apierror.Invalid("send either topic, partition and offset, or all")
 		}
 
-		m := &protocol.RecordChange{Group: r.PathValue("group"), Op: op, All: body.All, Topic: body.Topic,
-			Partition: body.Partition}
+		m := &protocol.RecordChange{Group: r.PathValue("group"), Op: op, All: body.All, Topic: body.Topic}
+		if body.Partition != nil {
+			m.Partition = *body.Partition
+		}
 		if body.Offset != nil {
 			m.Offset = *body.Offset
 		}

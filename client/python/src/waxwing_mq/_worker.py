@@ -418,5 +418,7 @@ def outcome_of(error: BaseException) -> BaseException:
 
 def reason_of(error: BaseException) -> str:
     with suppress(Exception):  # Its __str__ may be faulty, too.
+        if isinstance(error, BaseExceptionGroup):  # Its own text only counts the errors.
+            return f"{type(error).__name__}: {error.message}: {'; '.join(map(reason_of, error.exceptions))}"
         return str(error) if isinstance(error, Retry | Reject) else f"{type(error).__name__}: {error}"
     return type(error).__name__
