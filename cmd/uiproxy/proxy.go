@@ -94,7 +94,7 @@ func (p *Proxy) newServer() *http.Server {
 		ErrorLog: log.New(cmp.Or(p.upstream.options.Errors, io.Discard), "proxy: ", 0),
 		ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
 			http.Error(w, fmt.Sprintf("no response from the broker; the outcome of a change is unknown; "+
-				"the browser's Back button returns to your form: %v", err),
+				"reload this page to send your form again: %v", err),
 				http.StatusBadGateway)
 		}}
 

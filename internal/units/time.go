@@ -30,8 +30,11 @@ func (d Direction) Help() string {
 // ErrNoZone is the error for a time of day without a zone, which would mean different things in different places.
 var ErrNoZone = errors.New("the time zone is missing; add UTC, or an offset such as +01:00")
 
-// ParseTime reads a point in time, as every flag for one does: what ParseTimestamp or ParseDistance reads.
+// ParseTime reads a point in time, as every flag for one does: "now", or what ParseTimestamp or ParseDistance reads.
 func ParseTime(text string, now time.Time, direction Direction) (time.Time, error) {
+	if text == "now" {
+		return now, nil
+	}
 	if distance, err := ParseDistance(text, direction); err == nil {
 		return now.Add(distance), nil
 	}

@@ -157,3 +157,9 @@ func (c *consumer) attach(caller *Caller) *apierror.Error {
 
 	return nil
 }
+
+// PassesOnQueue reports whether RequireOnQueue would allow the change of a native group. It logs no denial.
+func (a *Access) PassesOnQueue(name topic.Name) bool {
+	t, exists := a.caller.Node.Replica.View().Topic(name)
+	return !exists || !t.Spec.Queue || EmptyingQueue.Decide(a.caller.Subject(), name).Allow
+}

@@ -211,7 +211,7 @@ func TestOverdueScheduledRecordsStallTheirGroup(t *testing.T) {
 
 		time.Sleep(20 * time.Second)
 		s.want(protocol.TroubleStalled)
-		see(s.t, get(s.Client("ops"), "group?name=billing"), 200, "overdue", "waxwing schedule ls")
+		see(s.t, get(s.Client("ops"), "group?name=billing"), 200, "overdue", "waxwing group show")
 	})
 }
 

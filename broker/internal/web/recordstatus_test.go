@@ -223,6 +223,76 @@ func TestARecordThatIsNoJobCannotBeSetAside(t *testing.T) {
 	})
 }
 
+func TestARetriedJobStaysFailed(t *testing.T) {
+	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
+		s.publishJobs("fail")
+		groups, ctx := s.Ops.Groups(), s.t.Context()
+		for range 2 {
+			_, stop := s.take("billing", 1)
+			stop()
+			clienttest.Check(s.t, groups.Retry(ctx, "billing", order(0)))
+		}
+		clienttest.Check(s.t, groups.Retry(ctx, "billing", order(0)))
+
+		info, err := groups.Get(ctx, "billing")
+		clienttest.Check(s.t, err)
+		r := info.Retries.List[0]
+		if r.Postponed || r.Attempt != 2 || r.Reason != "retried by an operator: "+traceback {
+			s.t.Errorf("got the retry %+v, want the second failure", r)
+		}
+		s.want(protocol.TroubleFailing)
+	})
+}
+
+func TestAllRetriesAreNotLimitedToAPartition(t *testing.T) {
+	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
+		s.Client("ops").Do("POST", "/v1/groups/billing/set-aside", `{"all":true,"partition":0}`).Want(400, "either")
+	})
+}
+
+func TestDescribeDoesNotAllowCopyingARecord(t *testing.T) {
+	const document = `bindings:
+  - identity: spiffe://test.example/client/root
+    allow: [{verbs: [admin]}, {verbs: [publish, subscribe, consume, manage], topics: [">"], groups: [">"]}]
+  - identity: spiffe://test.example/client/tenant
+    allow:
+      - {verbs: [describe], topics: [secret]}
+      - {verbs: [publish, manage], topics: [own.>]}
+`
+	inBubble(t, brokertest.Options{Policy: document}, func(t *testing.T, c *brokertest.Cluster) {
+		root, tenant := webtest.Dial(t, c.Nodes["n1"], "root"), webtest.Dial(t, c.Nodes["n1"], "tenant")
+		root.Do("PUT", "/v1/topics/secret", `{}`).Want(200)
+		tenant.Do("PUT", "/v1/groups/own.g", `{"topics":["secret"],"dead_letter":"own.dead"}`).Want(200)
+		root.Do("POST", "/v1/topics/secret/records", "x").Want(200)
+
+		const record = `{"topic":"secret","offset":0}`
+		tenant.Do("POST", "/v1/groups/own.g/set-aside", record).Want(403, "subscribe")
+		root.Do("POST", "/v1/groups/own.g/set-aside", record).Want(200)
+	})
+}
+
+func TestPagesOfferNoChangeThatAQueueDenies(t *testing.T) {
+	const document = `bindings:
+  - identity: spiffe://test.example/client/root
+    allow: [{verbs: [admin]}, {verbs: [publish, subscribe, consume, manage], topics: [">"], groups: [">"]}]
+  - identity: spiffe://test.example/client/tenant
+    allow:
+      - {verbs: [describe], topics: [jobs], groups: [workers]}
+      - {verbs: [manage], topics: [workers]}
+`
+	inBubble(t, brokertest.Options{Policy: document}, func(t *testing.T, c *brokertest.Cluster) {
+		root, tenant := webtest.Dial(t, c.Nodes["n1"], "root"), webtest.Dial(t, c.Nodes["n1"], "tenant")
+		root.Do("PUT", "/v1/topics/jobs", `{"queue":true}`).Want(200)
+		root.Do("PUT", "/v1/groups/workers", `{"topics":["jobs"]}`).Want(200)
+		root.Do("POST", "/v1/topics/jobs/records", "x").Want(200)
+
+		see(t, get(root, "group?name=workers"), 200, "Pause", "Reset")
+		see(t, get(root, "record?topic=jobs&offset=0"), 200, "waiting", "Set aside")
+		see(t, get(tenant, "group?name=workers"), 200, "Pause", "!Reset")
+		see(t, get(tenant, "record?topic=jobs&offset=0"), 200, "waiting", "!Set aside")
+	})
+}
+
 func TestALongErrorKeepsItsLastLine(t *testing.T) {
 	withTroubleSite(t, brokertest.Options{}, client.TopicSpec{}, func(s *troubleSite) {
 		s.publishJobs("succeed", "succeed", "succeed", "run")

@@ -55,7 +55,8 @@ func (p *formPage) HeaderRows() [][2]string {
 func typedHeaders(form url.Values) (rows [][2]string) {
 	names, values := form["header_name"], form["header_value"]
 	for i := range min(len(names), len(values), headersMax+1) {
-		rows = append(rows, [2]string{strings.TrimSpace(names[i]), strings.TrimSpace(values[i])})
+		name := strings.TrimSuffix(strings.TrimSpace(names[i]), ":") // A record's page shows the name with a colon.
+		rows = append(rows, [2]string{name, strings.TrimSpace(values[i])})
 	}
 	return slices.DeleteFunc(rows, func(row [2]string) bool { return row == [2]string{} })
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 type groupPage struct {
@@ -18,6 +19,8 @@ type groupPage struct {
 	DeadProblem  *problem // why the caller may not list the dead records
 	MayPurge     bool     // the dead records
 	MayManage    bool
+	MayMove      bool // reset the group, or change its retries
+	MaySetAside  bool
 
 	Expired, Filtered, Removed uint64
 }
@@ -48,8 +51,13 @@ func loadGroup(req *pageRequest) (any, error) {
 	p := &groupPage{GroupInfo: answer.Info, Partitions: len(answer.Info.Positions),
 		MayManage: req.lacksOn(session.ManagingGroup, answer.Info.Name) == nil}
 
+	p.MayMove = p.MayManage
+	p.MaySetAside = p.MayManage
+
 	// The totals cover all partitions, so add them up before the list is shortened.
 	for _, at := range p.Positions {
+		p.MayMove = p.MayMove && (p.Kafka() || req.caller.PassesOnQueue(topic.Name(at.Topic)))
+		p.MaySetAside = p.MaySetAside && (p.DeadLetter == "" || req.mayCopy(at.Topic))
 		p.LagMax = max(p.LagMax, at.Pending)
 		p.Lost += at.Lost
 		p.Expired += at.Expired

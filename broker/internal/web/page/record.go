@@ -82,8 +82,10 @@ func loadRecord(req *pageRequest) (any, error) {
 		return p.read(reader, as)
 	}
 
+	// Live updates need only the status. Reading the record would add to the audit log each time.
+	req.frame.Live = p.URL + "&as=status"
 	p.Problem = req.lacksOn(session.Subscribing, name)
-	if p.Problem != nil {
+	if p.Problem != nil || as == "status" {
 		return p, nil
 	}
 	if _, err := p.read(reader, as); err != nil {

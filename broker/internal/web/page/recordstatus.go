@@ -1,9 +1,13 @@
 package page
 
 import (
+	"slices"
+
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
+	"github.com/waxwing-mq/waxwing/identity/policy"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // recordStatus is the part of a record's page that shows what each group has done with it.
@@ -27,12 +31,19 @@ func loadRecordStatus(req *pageRequest, name string, partition uint32, offset in
 
 	s := &recordStatus{More: response.More}
 	for _, g := range response.Groups {
-		mayManage := !g.Kafka && req.lacksOn(session.ManagingGroup, g.Group) == nil
+		mayChange := !g.Kafka && req.lacksOn(session.ManagingGroup, g.Group) == nil &&
+			req.caller.PassesOnQueue(topic.Name(name))
 		isRetrying := g.State == protocol.RecordRetrying
-		s.Groups = append(s.Groups, groupState{RecordInGroup: g, MayRetry: mayManage && isRetrying,
-			MaySetAside: mayManage && (isRetrying || g.State == protocol.RecordWaiting)})
+		s.Groups = append(s.Groups, groupState{RecordInGroup: g, MayRetry: mayChange && isRetrying,
+			MaySetAside: mayChange && req.mayCopy(name) && (isRetrying || g.State == protocol.RecordWaiting)})
 	}
 	return s
+}
+
+// mayCopy reports whether the caller may have records of a topic copied into a dead-letter topic.
+func (req *pageRequest) mayCopy(name string) bool {
+	return slices.ContainsFunc([]policy.Verb{policy.Subscribe, policy.Consume, policy.Manage},
+		func(v policy.Verb) bool { return req.caller.Subject().Decide(v, topic.Name(name)).Allow })
 }
 
 var recordOps = map[string]uint8{"retry": protocol.RecordRetry, "set-aside": protocol.RecordSetAside}

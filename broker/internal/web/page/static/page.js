@@ -29,7 +29,7 @@ function showStatus() {
   const ageMs = performance.now() - updatedAt;
   const silence = ageMs > staleMs ? `Out of date: no response for ${Math.round(ageMs / 1000)} s` : "";
   const outdated = paused ? "Updates are paused: press p" : failure || silence;
-  const held = $("[data-live].stale") ? "Not updated while you point at it or select it" : "";
+  const held = $("[data-live].stale") ? "Not updated while you point at it, focus it or select it" : "";
   document.body.classList.toggle("stale", outdated !== "");
   $("#status").textContent = outdated || held;
 }
@@ -76,7 +76,16 @@ async function update() {
   showStatus();
   if (pointed?.isConnected) scrollBy(0, pointed.getBoundingClientRect().top - top);
   markOpenRow();
+  await updatePanel();
   return true;
+}
+
+// updatePanel updates the states of the record that is open beside a list.
+async function updatePanel() {
+  const region = $("#panel #states");
+  if (!region) return;
+  const next = (await load(panelURL.split("&as=")[0] + "&as=status")).response?.getElementById("states");
+  if (next && !disturbs(region, next)) morph(region, next);
 }
 
 async function updateLoop() {
