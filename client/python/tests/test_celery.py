@@ -371,10 +371,11 @@ def test_a_send_waits_for_the_end_of_an_outage(
     assert site.notes() == ["first"] * runs + ["last"]
 
 
-def has_timed_out(task: Any, capfd: pytest.CaptureFixture[str]) -> bool:
-    """Celery records no failure for most tasks that are given back, so only the worker's log shows them."""
-    output = "".join(capfd.readouterr())
-    return task.state == "FAILURE" or "is given back" in output
+def has_timed_out(task: Any) -> bool:
+    """Celery records no failure for most tasks that are given back, so only the log in `capfd` shows them."""
+    # capfd.readouterr truncates the file, and so would lose a line that the worker writes just after the read.
+    log = os.pread(2, os.fstat(2).st_size, 0)
+    return task.state == "FAILURE" or b"is given back" in log
 
 
 @pytest.mark.parametrize("limit", ["time_limit", "soft_time_limit"])
@@ -388,7 +389,7 @@ def test_a_late_task_whose_time_ends_in_an_outage_runs_again(
 
     proxy.down = True
     proxy.cut()
-    until(lambda: has_timed_out(task, capfd))
+    until(lambda: has_timed_out(task))
 
     (site.folder / "go").touch()
     proxy.down = False
@@ -422,7 +423,7 @@ def test_a_late_task_whose_time_ends_in_a_send_runs_again(
             until(site.notes)
             proxy.mute = fault == "silence"
             (site.folder / "go").touch()
-            until(lambda: has_timed_out(task, capfd))
+            until(lambda: has_timed_out(task))
 
         if proxy.mute:
             proxy.cut()

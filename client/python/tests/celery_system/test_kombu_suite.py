@@ -2,7 +2,6 @@
 
 import inspect
 import re
-import runpy
 import socket
 import subprocess
 import sys
@@ -10,7 +9,7 @@ import tarfile
 import traceback
 import uuid
 from collections.abc import Callable
-from importlib import metadata
+from importlib import metadata, util
 from pathlib import Path
 
 import pytest
@@ -38,9 +37,13 @@ def load_tests() -> dict[str, Callable[..., None]]:
         assert source
         common.write_bytes(source.read())
 
+    spec = util.spec_from_file_location(common.stem, common)
+    module = util.module_from_spec(spec)
+    spec.loader.exec_module(module)
+
     return {
         f"{name}.{method}": getattr(suite(), method)
-        for name, suite in runpy.run_path(str(common)).items()
+        for name, suite in vars(module).items()
         if inspect.isclass(suite)
         for method in dir(suite)
         if method.startswith("test_")
