@@ -66,8 +66,11 @@ func (a *Access) awaitKafkaLeaders(isCurrent func(*memberstate.KafkaLeaders) boo
 	defer cancel()
 
 	replica := a.caller.Node.Replica
+	var next uint64
 	for view := replica.View(); !isCurrent(view.KafkaLeaders()); view = replica.View() {
-		if replica.WaitApplied(ctx, view.Applied()+1) != nil || ctx.Err() != nil {
+		// A view counts only commands. The entry after it may be one of Raft's own, and applied already.
+		next = max(next, view.Applied()) + 1
+		if replica.WaitApplied(ctx, next) != nil || ctx.Err() != nil {
 			return
 		}
 	}
