@@ -40,6 +40,8 @@ const (
 	CodeWrongNode      Code = 32 // a node that calls itself, or calls the other end, by the wrong name
 	CodeStale          Code = 33 // authorised under an older policy or revocation list than the leader has
 	CodeNoResponders   Code = 34 // the topic has no responder; nobody got the request
+	CodeMoved          Code = 35 // reserved: another cell owns this topic
+	CodeApart          Code = 36 // reserved: these topics belong to different cells
 	CodeOutdated       Code = 40 // a node whose disk has lost entries that it had acknowledged
 	CodeOldProgram     Code = 41 // a node whose program is too old for the cluster version
 	CodeRemoved        Code = 47 // a node whose disk was removed from the cluster, or replaced

@@ -42,6 +42,8 @@ var codeNames = map[Code]string{
 	CodeWrongNode:      "wrong_node",
 	CodeStale:          "stale",
 	CodeNoResponders:   "no_responders",
+	CodeMoved:          "moved",
+	CodeApart:          "apart",
 	CodeOutdated:       "outdated",
 	CodeOldProgram:     "old_program",
 	CodeRemoved:        "removed",

@@ -406,7 +406,7 @@ def test_a_worker_has_a_rule_for_each_error_code() -> None:
         "none": """
             malformed unsupported invalid too_large identity revoked denied not_found exists recreated sequence fenced
             conflict policy_invalid lockout unknown_outcome trimmed out_of_range not_member wrong_cluster wrong_node
-            outdated old_program removed
+            moved apart outdated old_program removed
         """,
     }
     errors = [Failure(number, "").error("send") for number in _CODES]

@@ -6,7 +6,7 @@ const brokerCodes = [
   "internal", "malformed", "unsupported", "invalid", "too_large", "limit", "identity", "revoked", "denied", "not_found",
   "exists", "recreated", "sequence", "fenced", "conflict", "policy_invalid", "lockout", "full", "overloaded",
   "not_leader", "no_quorum", "not_caught_up", "unknown_outcome", "corrupt", "trimmed", "out_of_range", "shutdown",
-  "expired", "timeout", "not_member", "wrong_cluster", "wrong_node", "stale", "no_responders",
+  "expired", "timeout", "not_member", "wrong_cluster", "wrong_node", "stale", "no_responders", "moved", "apart",
 ] as const;
 
 /** The codes behind the first unused number. */

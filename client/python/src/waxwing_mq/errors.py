@@ -173,6 +173,8 @@ _CODES: dict[int, tuple[str, type[RejectedError], str]] = {
     32: ("wrong_node", RejectedError, ""),
     33: ("stale", RejectedError, ""),
     34: ("no_responders", NoRespondersError, "start a responder, or check its permission 'consume'"),
+    35: ("moved", RejectedError, ""),
+    36: ("apart", RejectedError, ""),
     40: ("outdated", RejectedError, ""),
     41: ("old_program", RejectedError, ""),
     47: ("removed", RejectedError, ""),
