@@ -41,7 +41,7 @@ func (r *revocationReset) commands(view *state.View) []*certstate.RevokeSince {
 	commands := []*certstate.RevokeSince{new(r.command)}
 	for i, atMs := range slices.Compact(spared) {
 		commands[i].UndoMs = atMs - 1
-		rest := &certstate.RevokeSince{Revoke: certstate.Revoke{By: resetAuthor}, SinceMs: atMs + 1, UndoMs: r.command.UndoMs}
+		rest := &certstate.RevokeSince{By: resetAuthor, SinceMs: atMs + 1, UndoMs: r.command.UndoMs}
 		commands = append(commands, rest)
 	}
 	return commands
@@ -63,7 +63,7 @@ func (r *Replica) loadRevocationReset() error {
 	if reset != nil {
 		entry, _ := certstate.RevocationOf(&reset.Revoke)         // zero if it names nothing
 		entry.AtMs = max(time.Now().UnixMilli(), reset.UntilMs+1) // after the undone period, so that a repeat keeps it
-		command := certstate.RevokeSince{Revoke: certstate.Revoke{Entry: entry, By: resetAuthor},
+		command := certstate.RevokeSince{Entry: entry, By: resetAuthor,
 			SinceMs: reset.SinceMs, UndoMs: reset.UntilMs}
 		r.revocationReset.Store(&revocationReset{command})
 	}

@@ -63,7 +63,7 @@ func (j *Reader) Measure(r topic.OffsetRange) (Piece, error) {
 		}
 	}
 
-	piece := Piece{OffsetRange: topic.OffsetRange{From: r.From, End: min(j.next, r.End)}, expiresMs: math.MaxInt64}
+	piece := Piece{From: r.From, End: min(j.next, r.End), expiresMs: math.MaxInt64}
 	for ; len(j.jobs) > 0 && j.jobs[0].at < piece.End; j.jobs = j.jobs[1:] {
 		if job := j.jobs[0]; job.at >= piece.From {
 			piece.Records++

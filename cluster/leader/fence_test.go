@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/cluster/leader"
-	"github.com/waxwing-mq/waxwing/cluster/peer"
 )
 
 // A frozen process runs no code, so time passes without any call.
@@ -25,7 +24,7 @@ func TestFormerLeaderIsFencedAsSoonAsItThaws(t *testing.T) {
 
 		time.Sleep(time.Hour)
 		s.BeginTransfer()
-		s.Set(leader.Info{Node: peer.Node{ID: "next"}})
+		s.Set(leader.Info{ID: "next"})
 		want("after the transfer", old, false)
 		s.OnHeartbeat()
 		want("after the next leader's heartbeat", old, false)

@@ -75,8 +75,8 @@ func TestTokensOfARevokedCreatorMakeRoom(t *testing.T) {
 	l.want(apply.StatusOK, state.Encode(&certstate.CreateToken{Token: certstate.Token{Creator: certificate(1, 0),
 		ExpiresMs: dayMs}}))
 	l.want(apply.StatusLimit, createToken(1))
-	l.want(apply.StatusOK, state.Encode(&certstate.RevokeSince{Revoke: certstate.Revoke{
-		Entry: certstate.Revocation{Kind: protocol.RevokeIdentity, Value: "orders"}}}))
+	l.want(apply.StatusOK, state.Encode(&certstate.RevokeSince{
+		Entry: certstate.Revocation{Kind: protocol.RevokeIdentity, Value: "orders"}}))
 	l.want(apply.StatusOK, createToken(1))
 }
 

@@ -14,7 +14,7 @@ func TestReadmissionsAreBoundedAndExpire(t *testing.T) {
 	readmit := func(nowMs int64, count int) []policystate.Readmission {
 		t.Helper()
 		version := m.View().Policy().Version
-		cmd := &policystate.SetReadmittingPolicy{SetPolicy: policystate.SetPolicy{Expect: version}}
+		cmd := &policystate.SetReadmittingPolicy{Expect: version}
 		for i := range count {
 			cmd.Readmissions = append(cmd.Readmissions, policystate.Readmission{Key: fmt.Sprint(version, "-", i)})
 		}

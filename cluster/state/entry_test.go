@@ -93,7 +93,7 @@ func every() [][]byte {
 					DeadLetter: topic.Position{Partition: 2, Offset: 300}}}}),
 		state.Encode(
 			&groupstate.PurgeDead{Group: "billing", ID: 1,
-				Items:      []groupstate.Span{{Position: topic.Position{Partition: 1, Offset: 2}, Count: 300}},
+				Items:      []groupstate.Span{{Partition: 1, Offset: 2, Count: 300}},
 				DeadLetter: "dead.billing", By: "spiffe://x/client/a"}),
 		state.AppendPublish(nil,
 			&producerstate.Publish{Producer: [16]byte{1, 3}, Atomic: true, Principal: "spiffe://x/client/a", SPKI: [32]byte{4},
@@ -123,12 +123,12 @@ func every() [][]byte {
 			By: "spiffe://x/client/a", TopicsMax: 10, PartitionsMax: 1000}),
 		state.Encode(&groupstate.PauseGroup{Name: "billing", Paused: true}),
 		state.Encode(&certstate.IssueLimitedCertificate{LastDayMs: 1 << 40,
-			IssueCertificate: certstate.IssueCertificate{Previous: certificate(1, 0), Certificate: certificate(1, 1)}}),
+			Previous: certificate(1, 0), Certificate: certificate(1, 1)}),
 	}, commandsOfVersion2()...)
 }
 
 func commandsOfVersion2() [][]byte {
-	part := tierstate.ObjectRange{TierObject: tierstate.TierObject{Cluster: "cluster-1", At: 1, Random: 1 << 30},
+	part := tierstate.ObjectRange{Cluster: "cluster-1", At: 1, Random: 1 << 30,
 		Pos: 300, Size: 9}
 	return [][]byte{
 		state.Encode(&state.BeginTiering{ID: "marker"}),
@@ -149,8 +149,8 @@ func commandsOfVersion2() [][]byte {
 		state.Encode(&tierstate.ChangeGCSnapshots{ID: "marker",
 			Add:    tierstate.GCSnapshot{Index: 1, TimeMs: 2, Location: part},
 			Forget: []uint64{300}, Swept: 1}),
-		state.Encode(&groupstate.SettleAndPostpone{Settle: groupstate.Settle{Group: "g", ID: 1,
-			Items: []groupstate.Settlement{{Op: groupstate.SettlePostpone, Partition: 1, Count: 1, Attempt: 1, DelayMs: 5}}}}),
+		state.Encode(&groupstate.SettleAndPostpone{Group: "g", ID: 1,
+			Items: []groupstate.Settlement{{Op: groupstate.SettlePostpone, Partition: 1, Count: 1, Attempt: 1, DelayMs: 5}}}),
 		state.Encode(&groupstate.SettleSkipped{Group: "g", ID: 1,
 			Items: []groupstate.Settlement{{Skipped: groupstate.SkipExpired, Partition: 1, Count: 2}}}),
 	}

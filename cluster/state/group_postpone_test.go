@@ -19,8 +19,8 @@ func TestPostponementsAreCountedOnceAndSaved(t *testing.T) {
 
 	settle := func(op groupstate.SettleOp, delivery uint64, count uint32) *groupstate.SettleAndPostpone {
 		item := groupstate.Settlement{Op: op, Partition: id, Count: count, Attempt: delivery}
-		return &groupstate.SettleAndPostpone{Settle: groupstate.Settle{Group: "g", ID: g.ID,
-			Items: []groupstate.Settlement{item}}}
+		return &groupstate.SettleAndPostpone{Group: "g", ID: g.ID,
+			Items: []groupstate.Settlement{item}}
 	}
 
 	first := settle(groupstate.SettlePostpone, 1, 1)

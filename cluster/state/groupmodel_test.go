@@ -240,9 +240,9 @@ func (g *naiveGroup) replay(rt *rapid.T) {
 }
 
 func (g *naiveGroup) purge(rt *rapid.T) {
-	s := groupstate.Span{Position: topic.Position{Partition: g.part,
-		Offset: topic.Offset(rapid.Int64Range(0, int64(g.next)).Draw(rt, "offset"))},
-		Count: rapid.Uint64Range(0, 5).Draw(rt, "count")}
+	s := groupstate.Span{Partition: g.part,
+		Offset: topic.Offset(rapid.Int64Range(0, int64(g.next)).Draw(rt, "offset")),
+		Count:  rapid.Uint64Range(0, 5).Draw(rt, "count")}
 	count := uint64(0)
 	for at := s.Offset; at < s.Offset+topic.Offset(s.Count); at++ {
 		if r := g.record(at); r.parked != nil {

@@ -38,10 +38,9 @@ func newBusyQueue(t testing.TB, limits apply.Limits) busyQueue {
 
 	rights := groupstate.QueueRights{Seen: l.n, Queues: []groupstate.QueueRight{{Queue: 1, Consumes: true}}}
 	l.want(apply.StatusOK, state.Encode(&groupstate.CreateAttachedGroup{Rights: rights,
-		CreateGroup: groupstate.CreateGroup{
-			Name: "workers", Spec: protocol.GroupSpec{Topics: []string{"q"}, DeadLetter: "dead"}, By: "p"}}))
+		Name: "workers", Spec: protocol.GroupSpec{Topics: []string{"q"}, DeadLetter: "dead"}, By: "p"}))
 	l.want(apply.StatusOK, state.Encode(&groupstate.CreateAttachedGroup{Rights: groupstate.QueueRights{Seen: l.n},
-		CreateGroup: groupstate.CreateGroup{Name: "detached", Spec: groupSpec("q"), By: "p"}}))
+		Name: "detached", Spec: groupSpec("q"), By: "p"}))
 	l.want(apply.StatusOK, state.Encode(&groupstate.AttachGroup{Group: "g", By: "p", Rights: rights}))
 	l.want(apply.StatusOK, commitOffsets("p", "", 0,
 		groupstate.CommittedOffset{Partition: queue, Offset: 15, Metadata: []byte("note")}))
@@ -135,7 +134,7 @@ func (l busyQueue) remove(name topic.Name, pruned ...topic.Name) *removal {
 
 	l.want(apply.StatusOK, state.Encode(&state.DeleteTopic{Name: name}))
 	for _, group := range pruned {
-		l.want(apply.StatusOK, state.Encode(&state.PruneGroup{DeleteGroup: groupstate.DeleteGroup{Name: group}}))
+		l.want(apply.StatusOK, state.Encode(&state.PruneGroup{Name: group}))
 	}
 	l.at += 1_000
 
@@ -321,7 +320,7 @@ func TestARestoredQueueIsReviewedForAGroupThatCouldNotKnowIt(t *testing.T) {
 		l := newBusyQueue(t, apply.Limits{})
 		r := l.remove("q")
 		create := state.Encode(&groupstate.CreateAttachedGroup{Rights: groupstate.QueueRights{Seen: l.n},
-			CreateGroup: groupstate.CreateGroup{Name: "new", Spec: groupSpec(">"), By: "p"}})
+			Name: "new", Spec: groupSpec(">"), By: "p"})
 
 		if groupComesFirst {
 			l.want(apply.StatusOK, create)

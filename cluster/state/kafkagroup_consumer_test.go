@@ -28,8 +28,8 @@ func newConsumerLog(t *testing.T, limits apply.Limits) *log {
 
 // consumer returns a member of the identity p that got all its partitions in its current epoch.
 func consumer(id string, epoch int, partitions ...topic.PartitionID) groupstate.KafkaMember {
-	m := groupstate.KafkaMember{ID: id, Principal: "p"}
-	m.Epoch = epoch
+	m := groupstate.KafkaMember{ID: id, Principal: "p",
+		Epoch: epoch}
 	for _, partition := range partitions {
 		m.Owned = append(m.Owned, groupstate.OwnedPartition{ID: partition, Epoch: epoch})
 	}

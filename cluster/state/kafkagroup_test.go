@@ -17,10 +17,10 @@ import (
 
 // setGeneration has members of the identity p.
 func setGeneration(group topic.Name, generation int, members ...string) []byte {
-	c := groupstate.SetGeneration{Group: group, By: "p"}
-	c.Generation = generation
-	c.ProtocolType = "consumer"
-	c.Protocol = "range"
+	c := groupstate.SetGeneration{Group: group, By: "p",
+		Generation:   generation,
+		ProtocolType: "consumer",
+		Protocol:     "range"}
 	for _, id := range members {
 		c.Members = append(c.Members, groupstate.KafkaMember{ID: id, Principal: "p", Assignment: []byte{1},
 			Protocols: []groupstate.KafkaProtocol{{Name: "range", Metadata: []byte{2}}}})
@@ -29,8 +29,8 @@ func setGeneration(group topic.Name, generation int, members ...string) []byte {
 }
 
 func checkedGeneration(checkedMs int64, members ...groupstate.KafkaMember) []byte {
-	set := groupstate.SetGeneration{Group: "g", By: "p"}
-	set.Members = members
+	set := groupstate.SetGeneration{Group: "g", By: "p",
+		Members: members}
 
 	return state.Encode(&groupstate.SetCheckedGeneration{SetGeneration: set, CheckedMs: checkedMs})
 }

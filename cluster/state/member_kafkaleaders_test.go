@@ -10,7 +10,6 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/state/memberstate"
 	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/internal/format"
-	"github.com/waxwing-mq/waxwing/protocol"
 )
 
 // electing is a cluster that tries to change its leader ten times a second.
@@ -71,7 +70,7 @@ func TestUnfenceExceedsTheLeaderEpochsOfTheSuccessor(t *testing.T) {
 		old := &electing{Machine: state.New(apply.Limits{}), t: t, now: successor.now}
 		old.do(state.Encode(&state.Init{ClusterID: "old", Version: format.Latest}))
 		old.do(state.Encode(&state.AddFence{
-			Fence: protocol.Fence{Old: "old", New: "new", Epoch: uint32(successor.View().Epoch())}}))
+			Old: "old", New: "new", Epoch: uint32(successor.View().Epoch())}))
 		old.do(state.Encode(&state.Unfence{}))
 		if got, seen := old.View().Epoch(), successor.View().KafkaLeaderEpoch(); got <= seen {
 			t.Errorf("got epoch %d, but clients return from epoch %d", got, seen)

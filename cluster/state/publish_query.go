@@ -50,10 +50,10 @@ func (m *Machine) KafkaProducers(id topic.PartitionID) (list []ProducerState) {
 		}
 
 		list = append(list, ProducerState{
-			ProducerEpoch: txnstate.ProducerEpoch{Producer: txnstate.KafkaProducerID(last.Producer), Epoch: int(last.Epoch)},
-			LastSequence:  last.Sequence,
-			LastMs:        last.TimeMs,
-			OpenFrom:      from,
+			Producer: txnstate.KafkaProducerID(last.Producer), Epoch: int(last.Epoch),
+			LastSequence: last.Sequence,
+			LastMs:       last.TimeMs,
+			OpenFrom:     from,
 		})
 	}
 

@@ -59,7 +59,7 @@ func TestQueueAwaitsAReviewThatHasSeenEveryGroup(t *testing.T) {
 	l.want(apply.StatusOK, earlyReview)
 
 	l.want(apply.StatusOK, state.Encode(&groupstate.CreateAttachedGroup{Rights: groupstate.QueueRights{Seen: beforeQueue},
-		CreateGroup: groupstate.CreateGroup{Name: "all", Spec: groupSpec(">"), By: "p"}}))
+		Name: "all", Spec: groupSpec(">"), By: "p"}))
 	l.want(apply.StatusOK, earlyReview)
 	l.restart(apply.Limits{})
 	if !l.m.View().AwaitsReview("q") {
@@ -86,8 +86,8 @@ func TestAttachmentsAreLimitedAndFreed(t *testing.T) {
 	} {
 		queue := l.apply(createQueue)[0].Incarnation
 		create := func(name topic.Name) []byte {
-			return state.Encode(&groupstate.CreateAttachedGroup{CreateGroup: groupstate.CreateGroup{Name: name,
-				Spec: groupSpec("q")},
+			return state.Encode(&groupstate.CreateAttachedGroup{Name: name,
+				Spec:   groupSpec("q"),
 				Rights: groupstate.QueueRights{Queues: []groupstate.QueueRight{{Queue: queue, Consumes: true}}}})
 		}
 
@@ -148,8 +148,7 @@ func TestAKafkaGroupWithoutOffsetsKeepsItsTopicsThroughARecovery(t *testing.T) {
 	subscription := groupstate.KafkaProtocol{Name: "range", Metadata: []byte("\x00\x00\x00\x00\x00\x01\x00\x01q")}
 	member := groupstate.KafkaMember{ID: "m", Principal: "p", Protocols: []groupstate.KafkaProtocol{subscription}}
 	l.want(apply.StatusOK, state.Encode(&groupstate.SetGeneration{Group: "g", By: "p",
-		KafkaGeneration: groupstate.KafkaGeneration{
-			Generation: 1, ProtocolType: "consumer", Protocol: "range", Members: []groupstate.KafkaMember{member}}}))
+		Generation: 1, ProtocolType: "consumer", Protocol: "range", Members: []groupstate.KafkaMember{member}}))
 
 	l.recover(100)
 	if got := l.m.View().MatchingGroups("q"); len(got) != 1 {

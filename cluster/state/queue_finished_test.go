@@ -37,7 +37,7 @@ var acknowledgeSome = state.Encode(&groupstate.Settle{Group: "first", ID: 1, Ite
 
 func (q finishedQueue) creation(name topic.Name) []byte {
 	return state.Encode(&groupstate.CreateAttachedGroup{Rights: q.rights,
-		CreateGroup: groupstate.CreateGroup{Name: name, Spec: groupSpec("q"), Start: groupstate.StartAtEarliest}})
+		Name: name, Spec: groupSpec("q"), Start: groupstate.StartAtEarliest})
 }
 
 func TestNewGroupSeesTheAcknowledgementsOfItsOwnEntry(t *testing.T) {

@@ -51,9 +51,9 @@ func TestQueueCountsAllItsGroups(t *testing.T) {
 		{Op: groupstate.SettleAck, Partition: queue, Offset: 7, Count: 2}}}))
 	needs("[{1 2} {3 4} {6 7}] from 9")
 
-	join := groupstate.SetGeneration{Group: "g", By: "p", KafkaGeneration: groupstate.KafkaGeneration{Generation: 1,
+	join := groupstate.SetGeneration{Group: "g", By: "p", Generation: 1,
 		ProtocolType: "consumer", Protocol: "range", Members: []groupstate.KafkaMember{{ID: "m", Principal: "p",
-			Protocols: []groupstate.KafkaProtocol{{Name: "range", Metadata: []byte("\x00\x00\x00\x00\x00\x01\x00\x01q")}}}}}}
+			Protocols: []groupstate.KafkaProtocol{{Name: "range", Metadata: []byte("\x00\x00\x00\x00\x00\x01\x00\x01q")}}}}}
 	l.want(apply.StatusOK, state.Encode(&join))
 	needs("[] from 0")
 	l.want(apply.StatusOK, commitOffsets("p", "m", 1, groupstate.CommittedOffset{Partition: queue, Offset: 8}))
@@ -66,7 +66,7 @@ func TestQueueCountsAllItsGroups(t *testing.T) {
 
 	l.want(apply.StatusOK, state.Encode(&groupstate.PurgeDead{Group: "native", ID: 1, DeadLetter: "dead",
 		Items: []groupstate.Span{
-			{Position: topic.Position{Partition: queue, Offset: 1}, Count: 1},
-			{Position: topic.Position{Partition: letters}, Count: 1}}}))
+			{Partition: queue, Offset: 1, Count: 1},
+			{Partition: letters, Count: 1}}}))
 	needs("[{6 7}] from 8")
 }

@@ -60,7 +60,7 @@ func TestNodeDescribesItself(t *testing.T) {
 func TestOnlyRoutineCommandsAreLeftOutOfTheArchivesList(t *testing.T) {
 	for want, cmds := range map[bool][][]byte{
 		true: {state.Encode(&state.PurgeTopic{By: "a"}), state.Encode(&state.BeginErase{By: "a"}),
-			state.Encode(&groupstate.ResetOffsets{CommitOffsets: groupstate.CommitOffsets{By: "a"}}),
+			state.Encode(&groupstate.ResetOffsets{By: "a"}),
 			state.Encode(&txnstate.AbortTransaction{By: "a", NewProducer: 1}),
 			state.Encode(&schedulestate.CancelScheduled{Admin: "a"}),
 			state.Encode(&groupstate.DeleteKafkaGroup{By: "a"}), state.Encode(&groupstate.DeleteOffsets{By: "a"}),

@@ -23,7 +23,7 @@ func TestProtectionRefusesWhatDeletesRecords(t *testing.T) {
 		queue     = spec{Queue: true}
 
 		trim = state.Trim{Offsets: []topicstate.LowOffset{{Partition: 1, Low: 1}}}
-		dead = []groupstate.Span{{Position: topic.Position{Partition: 1}, Count: 1}}
+		dead = []groupstate.Span{{Partition: 1, Count: 1}}
 	)
 
 	alter := func(change spec, reset ...string) []byte {
@@ -35,8 +35,8 @@ func TestProtectionRefusesWhatDeletesRecords(t *testing.T) {
 	}
 	resetKafka := func(to topic.Offset) []byte {
 		offsets := []groupstate.CommittedOffset{{Partition: 1, Offset: to}}
-		return state.Encode(&groupstate.ResetOffsets{CommitOffsets: groupstate.CommitOffsets{Group: "g", Offsets: offsets,
-			By: "p"}})
+		return state.Encode(&groupstate.ResetOffsets{Group: "g", Offsets: offsets,
+			By: "p"})
 	}
 	purgeParked := state.Encode(&groupstate.PurgeDead{Group: "reads", ID: 1, Items: dead})
 	purgeDeadLetters := state.Encode(&groupstate.PurgeDead{Group: "fails", ID: 2, Items: dead, DeadLetter: "t"})

@@ -33,7 +33,7 @@ type transactional struct {
 
 func (l *log) transactional(principal string, id topic.Name) *transactional {
 	return &transactional{log: l,
-		TransactionRef: txnstate.TransactionRef{ID: id, By: certstate.Certificate{Principal: principal}}}
+		ID: id, By: certstate.Certificate{Principal: principal}}
 }
 
 func (t *transactional) learn(cmd []byte) apply.Status {

@@ -43,7 +43,7 @@ func TestWorkIsNotGroupsTimesPartitions(t *testing.T) {
 		Queues: []groupstate.QueueRight{{Queue: q.Incarnation, Consumes: true}}}
 	for i := range groups {
 		l.apply(state.Encode(&groupstate.CreateAttachedGroup{Rights: rights,
-			CreateGroup: groupstate.CreateGroup{Name: topic.Name(fmt.Sprint("g", i)), Spec: spec, By: "p"}}))
+			Name: topic.Name(fmt.Sprint("g", i)), Spec: spec, By: "p"}))
 	}
 	if got := len(l.m.View().Queue(q).Groups()); got != groups {
 		t.Fatalf("%d groups are attached, want %d", got, groups)
@@ -123,8 +123,8 @@ func TestAnEmptyKafkaGroupRemembersItsFirstTopics(t *testing.T) {
 	l.want(apply.StatusOK, finalize)
 	for _, members := range [][]groupstate.KafkaMember{{subscriptionOf(slices.Concat(names, names))}, nil} {
 		l.want(apply.StatusOK, state.Encode(&groupstate.SetGeneration{Group: "g", By: "p",
-			KafkaGeneration: groupstate.KafkaGeneration{Generation: 1, ProtocolType: groupstate.ConsumerProtocol,
-				Members: members}}))
+			Generation: 1, ProtocolType: groupstate.ConsumerProtocol,
+			Members: members}))
 	}
 
 	for name, want := range map[topic.Name]int{"t00000": 1, "t05001": 1, "t09999": 1, "t10000": 0, "t29999": 0} {
@@ -181,8 +181,8 @@ func BenchmarkLeavingKafkaGroup(b *testing.B) {
 
 	generation := func(members ...groupstate.KafkaMember) []byte {
 		return state.Encode(&groupstate.SetGeneration{Group: "g", By: "p",
-			KafkaGeneration: groupstate.KafkaGeneration{Generation: 1, ProtocolType: groupstate.ConsumerProtocol,
-				Members: members}})
+			Generation: 1, ProtocolType: groupstate.ConsumerProtocol,
+			Members: members})
 	}
 	join, leave := generation(subscriptionOf(names)), generation()
 
@@ -202,8 +202,8 @@ func TestFindingATopicInKafkaMembersIsCheap(t *testing.T) {
 
 	members := []groupstate.KafkaMember{subscriptionOf(append(slices.Repeat([]string{"other"}, 1000), "wanted"))}
 	l.want(apply.StatusOK, state.Encode(&groupstate.SetGeneration{Group: "g", By: "p",
-		KafkaGeneration: groupstate.KafkaGeneration{Generation: 1, ProtocolType: groupstate.ConsumerProtocol,
-			Members: members}}))
+		Generation: 1, ProtocolType: groupstate.ConsumerProtocol,
+		Members: members}))
 
 	var groups []topic.Name
 	got := testing.AllocsPerRun(3, func() { groups = l.m.View().MatchingGroups("wanted") })

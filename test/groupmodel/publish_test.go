@@ -132,7 +132,7 @@ func (s *scenario) sendNative(records ...*record) {
 // slowRecord returns a record whose handler takes half the ack wait, so that it holds up its key.
 func (s *scenario) slowRecord(key string) *record {
 	return &record{key: key, marked: true, behaviour: lingers, badRuns: 1, workTime: s.ackWait / 2, sent: time.Now(),
-		place: place{offset: -1}}
+		offset: -1}
 }
 
 // publishLater schedules a record. The model learns its offset only from a delivery, so it could not follow retention.

@@ -81,7 +81,7 @@ func (a *Authority) CredentialOf(who identity.Principal, presented []*x509.Certi
 
 // RecordedCredential returns the credential of a certificate in the state, with those of its CAs that this node knows.
 func (a *Authority) RecordedCredential(c *certstate.Certificate) Credential {
-	leaf := identity.Link{SerialKey: identity.SerialKey{Issuer: c.Issuer, Serial: c.Serial}}
+	leaf := identity.Link{Issuer: c.Issuer, Serial: c.Serial}
 	key, _ := hex.DecodeString(c.SPKI) // A node has encoded it.
 	copy(leaf.SPKI[:], key)
 

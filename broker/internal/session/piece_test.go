@@ -10,7 +10,7 @@ import (
 
 func TestPiecesHaveEveryRecordOfACompactedBatch(t *testing.T) {
 	const removed = "\x00\x01" + "\x03\x02" + "\x03\x01" // 100, 104, 105 and 109
-	whole := batch.Batch{Meta: batch.Meta{BaseOffset: 100, Count: 10, Removed: removed}}
+	whole := batch.Batch{BaseOffset: 100, Count: 10, Removed: removed}
 	offsets := []topic.Offset{101, 102, 103, 106, 107, 108}
 	for _, at := range offsets {
 		whole.Records = batch.AppendRecord(whole.Records, &batch.Record{Body: slices.Repeat([]byte{byte(at)}, 1000)})

@@ -29,8 +29,8 @@ func (t *Transport) onHeartbeat(in *inbound, r raft.RPC) {
 	}
 
 	r.Respond(&raft.AppendEntriesResponse{Term: request.Term, LastLog: self.Raft().LastIndex(), Success: true,
-		NoRetryBackoff: in.receiving.Swap(false), // see reportsReceiving
-		RPCHeader:      raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID())}}, nil)
+		NoRetryBackoff:  in.receiving.Swap(false), // see reportsReceiving
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID())}, nil)
 
 	select {
 	case in.heartbeats <- raft.RPC{Command: request, RespChan: make(chan raft.RPCResponse, 1)}:

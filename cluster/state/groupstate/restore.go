@@ -46,7 +46,7 @@ func (m *Machine) NewReader() *Reader {
 		}
 		return part.Next(), true
 	}
-	return &Reader{m: m, nativeReader: nativeReader{GroupView: m.GroupView, endOf: endOf, ids: map[topic.GroupID]*Group{}}}
+	return &Reader{m: m, GroupView: m.GroupView, endOf: endOf, ids: map[topic.GroupID]*Group{}}
 }
 
 // Finish checks that the groups are complete, and rebuilds what follows from them.

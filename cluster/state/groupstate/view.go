@@ -32,7 +32,7 @@ func (v *GroupView) NextGroupID() topic.GroupID { return v.nextGroup }
 
 // OnlyGroups returns a view with only the Point, the Generation and the native groups.
 func (v *GroupView) OnlyGroups() GroupView {
-	return GroupView{TransactionView: txnstate.TransactionView{TopicView: v.WithoutTopics()}, groups: v.groups}
+	return GroupView{TopicView: v.WithoutTopics(), groups: v.groups}
 }
 
 // Group looks a group up by name.

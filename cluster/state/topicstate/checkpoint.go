@@ -28,7 +28,7 @@ func (p *Partition) item(f *codec.Fields) {
 	codec.Uint(f, &p.ID)
 	codec.UintMax(f, &p.Low, math.MaxInt64)
 	codec.UintMax(f, &p.Next, math.MaxInt64)
-	p.Cleaning.Fields(f)
+	p.Fields(f)
 }
 
 // WritePartitions writes the chunks of partitions.

@@ -22,7 +22,7 @@ func (t *Transaction) item(f *codec.Fields) {
 	checkpoint.Tag(f, TransactionTag)
 	codec.Str(f, &t.ID, topic.MaxBytes)
 	t.Owner.Fields(f)
-	t.ProducerEpoch.Fields(f)
+	t.Fields(f)
 	t.previous.Fields(f)
 	codec.UintMax(f, &t.TimeoutMs, uint64(TransactionTimeoutMax.Milliseconds()))
 	codec.UintMax(f, &t.Phase, uint64(TransactionAborted))

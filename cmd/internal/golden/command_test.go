@@ -164,7 +164,7 @@ func everyCommand(t *testing.T, version format.ClusterVersion) *commandLog {
 	}
 	if version >= 3 {
 		l.do(state.Encode(&certstate.IssueLimitedCertificate{LastDayMs: firstEntryMs + 9*dayMs,
-			IssueCertificate: certstate.IssueCertificate{Previous: certificate(1, 1), Certificate: certificate(1, 2)}}))
+			Previous: certificate(1, 1), Certificate: certificate(1, 2)}))
 		l.do(state.Encode(&groupstate.CreateGroup{Name: "ranked", By: someone,
 			Spec: protocol.GroupSpec{Topics: []string{"ranked.>"}, Ranks: []string{"ranked.urgent", "ranked.*"}}}))
 	}
@@ -237,8 +237,8 @@ func (l *commandLog) rights() {
 	l.do(state.Encode(&certstate.RemoveToken{Hash: [32]byte{2}, By: someone}))
 	l.do(state.Encode(&certstate.Revoke{By: someone,
 		Entry: certstate.Revocation{Kind: protocol.RevokeSerial, Value: "0a", Issuer: "CN=ca", Reason: "lost"}}))
-	l.do(state.Encode(&certstate.RevokeSince{SinceMs: firstEntryMs, Revoke: certstate.Revoke{By: someone,
-		Entry: certstate.Revocation{Kind: protocol.RevokeIdentity, Value: "spiffe://test.example/client/thief"}}}))
+	l.do(state.Encode(&certstate.RevokeSince{SinceMs: firstEntryMs, By: someone,
+		Entry: certstate.Revocation{Kind: protocol.RevokeIdentity, Value: "spiffe://test.example/client/thief"}}))
 }
 
 func (l *commandLog) groups(orders, dead topic.PartitionID) {
@@ -275,7 +275,7 @@ func (l *commandLog) groups(orders, dead topic.PartitionID) {
 	l.do(state.Encode(&groupstate.ReplayDead{Group: g.Name, ID: g.ID, By: someone,
 		Items: []groupstate.ReplayItem{{Record: at(2)}}}))
 	l.do(state.Encode(&groupstate.PurgeDead{Group: g.Name, ID: g.ID, DeadLetter: "dead", By: someone,
-		Items: []groupstate.Span{{Position: topic.Position{Partition: dead}, Count: 1}}}))
+		Items: []groupstate.Span{{Partition: dead, Count: 1}}}))
 	l.do(state.Encode(&groupstate.PauseGroup{Name: g.Name, Paused: true, By: someone}))
 }
 
@@ -284,8 +284,8 @@ func (l *commandLog) postponed(orders topic.PartitionID) {
 	item := groupstate.Settlement{Op: groupstate.SettlePostpone, Partition: orders, Offset: 2, Count: 1, Attempt: 1,
 		DelayMs: 300,
 		Reason:  "rate limit"}
-	l.do(state.Encode(&groupstate.SettleAndPostpone{Settle: groupstate.Settle{Group: g.Name, ID: g.ID, Resets: g.Resets,
-		By: someone, Items: []groupstate.Settlement{item}}}))
+	l.do(state.Encode(&groupstate.SettleAndPostpone{Group: g.Name, ID: g.ID, Resets: g.Resets,
+		By: someone, Items: []groupstate.Settlement{item}}))
 }
 
 func (l *commandLog) skipped(orders topic.PartitionID) {
@@ -339,11 +339,11 @@ func (l *commandLog) schedules(orders topic.PartitionID) {
 
 func (l *commandLog) kafka(orders topic.PartitionID) {
 	offsets := []groupstate.CommittedOffset{{Partition: orders, Offset: 2, Metadata: []byte("note"), TTLMs: dayMs}}
-	l.do(state.Encode(&groupstate.SetGeneration{Group: "members", By: someone, KafkaGeneration: groupstate.KafkaGeneration{
+	l.do(state.Encode(&groupstate.SetGeneration{Group: "members", By: someone,
 		Generation: 1, ProtocolType: "consumer", Protocol: "range", Members: []groupstate.KafkaMember{{ID: "m",
 			InstanceID: "i", Principal: someone, Chain: []byte{9}, ClientID: "c", Host: "h", SessionTimeoutMs: 10_000,
 			RebalanceTimeoutMs: 20_000, Protocols: []groupstate.KafkaProtocol{{Name: "range", Metadata: []byte{2}}},
-			Assignment: []byte{1}}}}}))
+			Assignment: []byte{1}}}}))
 	l.do(state.Encode(&groupstate.CommitOffsets{Group: "members", Generation: 1, Member: "m", Offsets: offsets,
 		By: someone}))
 	commit := groupstate.CommitOffsets{Group: "empty", Offsets: offsets, By: someone}
@@ -380,7 +380,7 @@ func (l *commandLog) kafka(orders topic.PartitionID) {
 func (l *commandLog) segments(orders, table topic.PartitionID) {
 	l.do(state.Encode(&state.Trim{Offsets: []topicstate.LowOffset{{Partition: orders, Low: 1}}}))
 	l.do(state.Encode(&state.PurgeTopic{Name: "orders", By: someone,
-		Trim: state.Trim{Offsets: []topicstate.LowOffset{{Partition: orders, Low: 2}}}}))
+		Offsets: []topicstate.LowOffset{{Partition: orders, Low: 2}}}))
 	for range 4 {
 		l.do(state.Encode(&state.RotateSegment{Segment: l.machine.View().Segment()}))
 	}
@@ -401,7 +401,7 @@ func (l *commandLog) tiers(orders topic.PartitionID) {
 		By: someone}))
 	l.do(state.Encode(&state.BeginTiering{ID: "marker"}))
 	at := l.machine.View().Applied()
-	part := tierstate.ObjectRange{TierObject: tierstate.TierObject{Cluster: "one", At: at, Writer: 7, Random: 1 << 30},
+	part := tierstate.ObjectRange{Cluster: "one", At: at, Writer: 7, Random: 1 << 30,
 		Pos:  300,
 		Size: 70_000, Sum: [32]byte{1}}
 	object := tierstate.TierLink{Base: 2, Next: 10, Bytes: 1 << 33, TotalBytes: 1 << 34, LastMs: firstEntryMs + 1,
@@ -439,10 +439,10 @@ func (l *commandLog) attachments() {
 	rights := groupstate.QueueRights{Seen: seen,
 		Queues: []groupstate.QueueRight{{Queue: queue.Incarnation, Consumes: true}}}
 	l.do(state.Encode(&groupstate.CreateAttachedGroup{Rights: rights,
-		CreateGroup: groupstate.CreateGroup{Name: "late", Spec: spec, By: someone}}))
+		Name: "late", Spec: spec, By: someone}))
 	l.do(state.Encode(&groupstate.DetachGroup{Queue: "jobs", Group: "late", By: someone}))
 	l.do(state.Encode(&groupstate.AlterAttachedGroup{Rights: rights,
-		AlterGroup: groupstate.AlterGroup{Name: "late", Spec: protocol.GroupSpec{MaxDeliver: 2}, By: someone + "2"}}))
+		Name: "late", Spec: protocol.GroupSpec{MaxDeliver: 2}, By: someone + "2"}))
 
 	l.do(state.Encode(&groupstate.AttachGroup{Group: "kafka", By: someone, Rights: rights}))
 	l.do(state.Encode(&groupstate.CommitOffsets{Group: "kafka", By: someone,
@@ -455,10 +455,10 @@ func (l *commandLog) kafkaConsumers() {
 	epoch := l.machine.View().KafkaEpoch("consumers") + 2
 	member := groupstate.KafkaMember{ID: "m", InstanceID: "i", Principal: someone, Chain: []byte{1}, ClientID: "c",
 		Host:             "h",
-		SessionTimeoutMs: 45_000, RebalanceTimeoutMs: 300_000}
-	member.KafkaConsumer = groupstate.KafkaConsumer{Epoch: epoch, PreviousEpoch: epoch - 1, Rack: "r", Assignor: "range",
-		Subscribed: []topic.Name{"orders"}, Regex: "j.*",
-		Owned: []groupstate.OwnedPartition{{ID: queue.Partitions[0], Epoch: epoch - 1, Revoking: true}}}
+		SessionTimeoutMs: 45_000, RebalanceTimeoutMs: 300_000,
+		KafkaConsumer: groupstate.KafkaConsumer{Epoch: epoch, PreviousEpoch: epoch - 1, Rack: "r", Assignor: "range",
+			Subscribed: []topic.Name{"orders"}, Regex: "j.*",
+			Owned: []groupstate.OwnedPartition{{ID: queue.Partitions[0], Epoch: epoch - 1, Revoking: true}}}}
 
 	l.do(state.Encode(&groupstate.ChangeConsumers{Group: "consumers", Epoch: epoch, Assignor: "range", By: someone,
 		Changed: []groupstate.KafkaMember{member}}))
@@ -469,9 +469,9 @@ func (l *commandLog) kafkaConsumers() {
 }
 
 func (l *commandLog) checkedGeneration() {
-	set := groupstate.SetGeneration{Group: "checked", By: someone}
-	set.Generation = 1
-	set.Members = []groupstate.KafkaMember{{ID: "m", Principal: someone}}
+	set := groupstate.SetGeneration{Group: "checked", By: someone,
+		Generation: 1,
+		Members:    []groupstate.KafkaMember{{ID: "m", Principal: someone}}}
 
 	l.do(state.Encode(&groupstate.SetCheckedGeneration{SetGeneration: set, CheckedMs: firstEntryMs}))
 }
@@ -487,7 +487,7 @@ func (l *commandLog) prunedGroup() {
 		source := l.machine.View()
 		t, _ := source.Topic("pruned")
 		l.do(state.Encode(&state.DeleteTopic{Name: t.Name, By: by}))
-		l.do(state.Encode(&state.PruneGroup{DeleteGroup: groupstate.DeleteGroup{Name: "pruned", By: by}}))
+		l.do(state.Encode(&state.PruneGroup{Name: "pruned", By: by}))
 
 		id := l.do(state.Encode(&state.BeginImport{Name: t.Name, Spec: t.Spec, Ranges: []topic.OffsetRange{{}},
 			CreatedMs: t.CreatedMs, Source: importstate.ImportSource{Topic: t.Name}, By: by})).Incarnation

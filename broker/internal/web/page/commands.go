@@ -32,18 +32,18 @@ func readCommands(host, name string, q search.Query, rows []recordRow) []string 
 		params.Set("text", q.Text)
 	}
 
-	var arguments string
+	var arguments strings.Builder
 	for _, param := range slices.Sorted(maps.Keys(params)) {
 		flag := param
 		if param == "key" { // --key is the private key.
 			flag = "record-key"
 		}
 		for _, value := range params[param] {
-			arguments += fmt.Sprintf("--%s %s ", flag, shellQuote(value))
+			fmt.Fprintf(&arguments, "--%s %s ", flag, shellQuote(value))
 		}
 	}
 	if strings.HasPrefix(name, "-") { // The name would be read as a flag.
-		arguments += "-- "
+		arguments.WriteString("-- ")
 	}
 
 	var subs []string
@@ -52,7 +52,7 @@ func readCommands(host, name string, q search.Query, rows []recordRow) []string 
 		from := slices.Min(offsets[partition])
 		count := len(offsets[partition])
 		subs = append(subs, fmt.Sprintf("waxwing sub --from %d -n %d --partition %d --stop-at-end %s%s", from, count,
-			partition, arguments, name))
+			partition, arguments.String(), name))
 
 		params.Set("partition", fmt.Sprint(partition))
 		params.Set("from", strconv.FormatInt(from, 10))
