@@ -62,8 +62,7 @@ export class Connection {
     this.#listener = listener;
 
     const name = target.serverName || server.host;
-    const features = ["plain", "progress", "zstd", "zstd_runs"];
-    if (target.discovery) features.push("members");
+    const features = target.discovery ? ["plain", "progress", "members"] : ["plain", "progress"];
     if (target.worker) features.push("worker");
     const offered = findTicket(credentials, name);
 
