@@ -456,9 +456,9 @@ func (l *commandLog) kafkaConsumers() {
 	member := groupstate.KafkaMember{ID: "m", InstanceID: "i", Principal: someone, Chain: []byte{1}, ClientID: "c",
 		Host:             "h",
 		SessionTimeoutMs: 45_000, RebalanceTimeoutMs: 300_000,
-		KafkaConsumer: groupstate.KafkaConsumer{Epoch: epoch, PreviousEpoch: epoch - 1, Rack: "r", Assignor: "range",
-			Subscribed: []topic.Name{"orders"}, Regex: "j.*",
-			Owned: []groupstate.OwnedPartition{{ID: queue.Partitions[0], Epoch: epoch - 1, Revoking: true}}}}
+		Epoch: epoch, PreviousEpoch: epoch - 1, Rack: "r", Assignor: "range",
+		Subscribed: []topic.Name{"orders"}, Regex: "j.*",
+		Owned: []groupstate.OwnedPartition{{ID: queue.Partitions[0], Epoch: epoch - 1, Revoking: true}}}
 
 	l.do(state.Encode(&groupstate.ChangeConsumers{Group: "consumers", Epoch: epoch, Assignor: "range", By: someone,
 		Changed: []groupstate.KafkaMember{member}}))
