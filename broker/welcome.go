@@ -142,6 +142,7 @@ func (c *conn) hello() *apierror.Error {
 	c.caller.ReadsPieces = c.caller.ReadsPlain
 	c.caller.IsWorker = slices.Contains(hello.Features, protocol.FeatureWorker)
 	c.caller.ReadsZstd = slices.Contains(hello.Features, protocol.FeatureZstd)
+	c.caller.ReadsZstdRuns = slices.Contains(hello.Features, protocol.FeatureZstdRuns)
 	c.caller.ReadsShort = slices.Contains(hello.Features, protocol.FeatureShortBatches)
 	c.caller.BatchVersion = format.BatchFor(version)
 
@@ -184,6 +185,9 @@ func (c *conn) welcomeMessage(version uint64, statusOnly bool) *protocol.Welcome
 	}
 	if c.caller.ReadsZstd {
 		features = append(features, protocol.FeatureZstd)
+	}
+	if c.caller.ReadsZstdRuns {
+		features = append(features, protocol.FeatureZstdRuns)
 	}
 	if c.caller.ReadsPlain {
 		features = append(features, protocol.FeaturePlain)

@@ -190,7 +190,7 @@ func attemptError(ctx context.Context, err error) error {
 // leaves in the same write as HELLO.
 func (c *Client) greet(conn *tls.Conn, a *attempt, first *firstRecord) (*session, error) {
 	hello := protocol.Hello{Versions: format.Wire.Offer(), Client: c.opts.Name,
-		Features: []string{protocol.FeatureZstd, protocol.FeatureShortBatches, "progress"}}
+		Features: []string{protocol.FeatureZstd, protocol.FeatureZstdRuns, protocol.FeatureShortBatches, "progress"}}
 	if c.opts.WithoutQuorum {
 		hello.Features = append(hello.Features, "no_quorum")
 	}

@@ -495,9 +495,14 @@ func (c *Consumer) onLeased(s *session, m *protocol.Leased) error {
 
 // addRunLocked decodes consecutive records of one batch, and buffers them for the program. An error ends the session.
 func (c *Consumer) addRunLocked(run *protocol.Run) error {
+	plain, err := batch.Unpack(run.Records)
+	if err != nil {
+		return fmt.Errorf("leased: %w", errors.Join(ErrCorrupt, err))
+	}
+
 	// Check the count before allocating for it; a record has at least one byte. The window gets some slack, because
 	// records whose lease has expired are still held here.
-	if c.held.Len()+int(run.Count) > c.window+consumeWindowMax || int(run.Count) > len(run.Records) {
+	if c.held.Len()+int(run.Count) > c.window+consumeWindowMax || int(run.Count) > len(plain) {
 		return fmt.Errorf("leased: %d records: %w", run.Count, errOvershoot)
 	}
 
@@ -509,7 +514,7 @@ func (c *Consumer) addRunLocked(run *protocol.Run) error {
 	}
 
 	// Decode all records first, so that a corrupt run adds none.
-	records := batch.Records(run.Records)
+	records := batch.Records(plain)
 	deliveries := make([]Delivery, run.Count)
 	for i := range int64(run.Count) {
 		d := &deliveries[i]

@@ -34,6 +34,8 @@ func WithHandshakeMode(ctx context.Context, mode HandshakeMode) context.Context 
 func (s *ClientSource) Handshake(ctx context.Context, raw net.Conn, serverName string) (*tls.Conn, error) {
 	source := s.Snapshot()
 	conf := source.Config(serverName)
+	verifyOnce(conf)
+
 	mode, _ := ctx.Value(handshakeModeKey{}).(HandshakeMode)
 	if mode.KeyExchange != 0 {
 		conf.CurvePreferences = []tls.CurveID{mode.KeyExchange}
@@ -62,7 +64,7 @@ func (s *ClientSource) Handshake(ctx context.Context, raw net.Conn, serverName s
 // keptSessions is the session cache of one connection. It ignores deletions, because to put a session back afterwards
 // would be too late for an attempt that overlaps.
 //
-// It also offers no session whose chain has expired. With a common name as the server name, crypto/tls checks only the
+// It also offers no session whose chain has expired. Without its own verification, crypto/tls checks only the
 // leaf for that. VerifyConnection would then refuse a broker for a chain that it has replaced long ago.
 type keptSessions struct {
 	tls.ClientSessionCache

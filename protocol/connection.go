@@ -35,6 +35,9 @@ const Version = 1
 // FeatureZstd in HELLO says that the client reads compressed batches, and in WELCOME that it may send them.
 const FeatureZstd = "zstd"
 
+// FeatureZstdRuns in HELLO says that the client reads a Run whose records are a compressed blob.
+const FeatureZstdRuns = "zstd_runs"
+
 // FeatureShortBatches in HELLO says that the client reads short batches in DELIVER.
 const FeatureShortBatches = "short_batches"
 

@@ -121,8 +121,8 @@ type Run struct {
 	SPKI        [32]byte
 	PolicyVer   uint64
 	Origin      []Origin // where the broker has moved the records from; empty if they were published here
-	Records     []byte
-	Postponed   uint64 // how many earlier deliveries were postponed, and so are no attempts; less than Attempt
+	Records     []byte   // a blob of Count records; compressed only with FeatureZstdRuns
+	Postponed   uint64   // how many earlier deliveries were postponed, and so are no attempts; less than Attempt
 }
 
 func (r *Run) fields(f *codec.Fields) {

@@ -59,6 +59,7 @@ func TestClients(t *testing.T) {
 		{"stuck-handler", outlastStuckHandlers},
 		{"eager-tasks", runEagerTasks},
 		{"values", exchangeValues},
+		{"compression", compressEndToEnd},
 		{"partitions", choosePartitions},
 		{"idempotency-key", repeatWithKeys},
 		{"time", delayAndExpire},

@@ -167,6 +167,7 @@ func (m *member) Demand(d *protocol.Demand) {
 	}
 
 	m.demand = int(min(d.Records, WindowMax))
+	coord.reopenLocked(m.Name)
 
 	// The answer to a recall lists the records that the program has started. The others go back to the table.
 	if d.HasHeld && !m.recalledAt.IsZero() {

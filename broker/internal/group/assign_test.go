@@ -12,7 +12,7 @@ import (
 func TestMembersAroundTheLargestWindow(t *testing.T) {
 	for leases := WindowMax - 1; leases <= WindowMax+2; leases++ {
 		now := time.Now()
-		m := &member{Member: Member{Window: WindowMax}}
+		m := &member{Window: WindowMax, demand: WindowMax}
 		c := &coordinator{table: lease.New(time.Minute, 0), members: map[lease.Member]*member{}}
 		c.addMemberLocked(m)
 		for offset := range topic.Offset(leases) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/internal/btree"
 )
 
 // candidate is a member that has room for records, during one call of assignLocked.
@@ -15,26 +16,26 @@ type candidate struct {
 }
 
 // candidateSearch finds the members that have room, longest waiting first, and each of them once. It looks no further
-// than it must, so idle members add nothing to the cost of a job. It is valid while the coordinator's lock is held.
+// than it must, and skips members that are known to be full, so their number adds nothing to the cost of a job. It is
+// valid while the coordinator's lock is held.
 type candidateSearch struct {
 	coordinator *coordinator
 	now         time.Time
 	wants       func(m *member, active int) int
 	leastBusy   *member // nil if no member can get records
-	unvisited   *member // where the search continues; nil at the end of the list
+	nextTurn    uint64  // where the search continues
 	lastTurn    uint64  // members with a later turn have got records during this search
 }
 
 func (c *coordinator) searchCandidatesLocked(now time.Time, wants func(m *member, active int) int) candidateSearch {
-	return candidateSearch{coordinator: c, now: now, wants: wants, leastBusy: c.leastBusyLocked(now),
-		unvisited: c.lists.byTurn.first(), lastTurn: c.turns}
+	return candidateSearch{coordinator: c, now: now, wants: wants, leastBusy: c.leastBusyLocked(now), lastTurn: c.turns}
 }
 
-// leastBusyLocked returns the available member with the fewest unsettled records. Among equals, it is the one that has
-// waited longest.
+// leastBusyLocked returns the open and available member with the fewest unsettled records. Among equals, it is the one
+// that has waited longest.
 func (c *coordinator) leastBusyLocked(now time.Time) (leastBusy *member) {
 	leastActive := 0 // Valid once leastBusy is set. Undone settlements can raise it beyond any window.
-	for m := range c.lists.byTurn.all() {
+	for m := range btree.All(&c.lists.open) {
 		if !c.isAvailableLocked(now, m) {
 			continue
 		}
@@ -90,14 +91,23 @@ func (s *candidateSearch) round(candidates []candidate) iter.Seq[candidate] {
 
 func (s *candidateSearch) next() (_ candidate, ok bool) {
 	c := s.coordinator
-	for s.unvisited != nil && s.unvisited.turn <= s.lastTurn {
-		m := s.unvisited
-		s.unvisited = c.lists.byTurn.after(m)
+	for {
+		m, found := btree.First(&c.lists.open, s.nextTurn)
+		if !found || m.turn > s.lastTurn {
+			return candidate{}, false
+		}
+
+		s.nextTurn = m.turn + 1
 		if !c.isAvailableLocked(s.now, m) {
 			continue
 		}
 
 		held, active := c.table.Held(m.Name)
+		if !m.hasRoom(s.now, held, active) {
+			c.removeOpenLocked(m)
+			continue
+		}
+
 		room := min(s.wants(m, active), m.Window-held)
 		if room <= 0 {
 			continue
@@ -108,5 +118,4 @@ func (s *candidateSearch) next() (_ candidate, ok bool) {
 		drains := m.demand <= 1 || m == s.leastBusy
 		return candidate{m, lease.Taker{Name: m.Name, Buffers: m.Buffers, Stalled: m.stalled, Drains: drains}, room}, true
 	}
-	return candidate{}, false
 }

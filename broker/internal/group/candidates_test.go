@@ -6,12 +6,16 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/internal/btree"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // coordinatorWith returns a coordinator and its members, in the order in which they have joined.
 func coordinatorWith(count int) (*coordinator, []*member) {
 	c := &coordinator{table: lease.New(time.Minute, 0), members: map[lease.Member]*member{}}
+	c.table.OnRoom = c.reopenLocked
+
 	var members []*member
 	for i := range count {
 		m := &member{Member: Member{Name: lease.Member{byte(i), byte(i >> 8)}, Window: 10}, pace: pace{demand: 10}}
@@ -34,6 +38,34 @@ func TestSearchForOneCandidateVisitsOneIdleMember(t *testing.T) {
 	candidates, _ := search.take(1)
 	if visits != 1 || candidates[0].member != members[0] {
 		t.Errorf("the search visited %d members and found %x, want only the first", visits, candidates[0].Name)
+	}
+}
+
+func TestSearchSkipsFullMembersUntilTheyHaveRoom(t *testing.T) {
+	now := time.Now()
+	c, members := coordinatorWith(2_000)
+	for i, m := range members {
+		m.coordinator = c
+		m.Buffers = true
+		m.demand = 1
+		c.table.Register(now, m.Name, lease.Record{Partition: 1, Offset: topic.Offset(i)}, 1, true)
+	}
+
+	found := func() (indexes []int) {
+		search := c.searchCandidatesLocked(now, wantsDemand)
+		for cand := range search.round(nil) {
+			indexes = append(indexes, slices.Index(members, cand.member))
+		}
+		return indexes
+	}
+	if got := found(); len(got) > 0 || btree.Len(&c.lists.open) > 0 {
+		t.Fatalf("the search found %v, and the next would visit %d members", got, btree.Len(&c.lists.open))
+	}
+
+	c.table.Reconcile(members[1500].Name, among(nil), false, now)
+	members[7].Demand(&protocol.Demand{Records: 2})
+	if got, want := found(), []int{7, 1500}; !slices.Equal(got, want) {
+		t.Errorf("the search found %v, want %v", got, want)
 	}
 }
 

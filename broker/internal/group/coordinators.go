@@ -261,6 +261,7 @@ func (c *Coordinators) coordinatorOf(g *groupstate.Group) *coordinator {
 		wake: make(chan struct{}, 1), table: c.newTable(g), members: map[lease.Member]*member{},
 		takers: map[lease.Member]taker{}}
 
+	coord.table.OnRoom = coord.reopenLocked
 	coord.withholdInherited()
 	coord.restoreDetached(g)
 	c.byGroup[g.ID] = coord

@@ -14,6 +14,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/state/groupstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
 	"github.com/waxwing-mq/waxwing/identity/policy"
+	"github.com/waxwing-mq/waxwing/internal/btree"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -86,15 +87,18 @@ func (c *coordinator) nextUnscannedLocked(now time.Time, view *state.View, ahead
 		return r, false
 	}
 
-	for _, m := range c.members {
-		held, active := c.table.Held(m.Name)
+	// A member gets retries while new records wait for their scan. These must not keep the scan from happening.
+	evenIfFull := c.table.RetriesHadTheirShare()
+	members := btree.All(&c.lists.open)
+	if evenIfFull {
+		members = maps.Values(c.members)
+	}
+
+	for m := range members {
 		if !m.canReceive() || c.affordableLeasesLocked(m) == 0 {
 			continue
 		}
-
-		// A member gets retries while new records wait for their scan. These must not keep the scan from happening.
-		wantsMore := held < m.Window && (active < m.demand || m.prefetch(now, active) > 0)
-		if !wantsMore && !c.table.RetriesHadTheirShare() {
+		if held, active := c.table.Held(m.Name); !evenIfFull && !m.hasRoom(now, held, active) {
 			continue
 		}
 

@@ -138,7 +138,14 @@ type member struct {
 	suspendedUntil time.Time // when a suspended member counts as lost; zero while it is connected
 	turn           uint64    // coordinator.turns when it joined or last got records; the lowest is served first
 	stalled        bool      // as in lease.Taker
+	isOpen         bool      // it is in memberLists.open
 }
 
 // canReceive reports whether the member can get records now.
 func (m *member) canReceive() bool { return m.Window > 0 && m.recalledAt.IsZero() }
+
+// hasRoom reports whether the member's program or its buffer wants more records. held and active are those of
+// lease.Table.Held.
+func (m *member) hasRoom(now time.Time, held, active int) bool {
+	return held < m.Window && (active < m.demand || m.prefetch(now, active) > 0)
+}

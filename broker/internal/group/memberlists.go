@@ -3,12 +3,18 @@ package group
 import (
 	"container/list"
 	"iter"
+
+	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
+	"github.com/waxwing-mq/waxwing/internal/btree"
 )
 
 // memberLists let a round of the loop visit only the members that concern it. A group can have thousands of idle
-// members, and the loop runs several times for each job.
+// or busy members, and the loop runs several times for each job.
 type memberLists struct {
-	byTurn     memberList // all members, longest waiting first
+	// open has the members that may have room for records, by their turn. A search removes those that it finds full, so
+	// whatever can give a member room must call reopenLocked. Time alone never does.
+	open btree.Tree[uint64, *member]
+
 	suspended  memberList // the members that have a suspendedUntil
 	uninformed memberList // the members that were not yet told that there are no records
 }
@@ -26,16 +32,32 @@ func (c *coordinator) addMemberLocked(m *member) {
 
 func (c *coordinator) removeMemberLocked(m *member) {
 	delete(c.members, m.Name)
-	c.lists.byTurn.remove(m)
+	c.removeOpenLocked(m)
 	c.lists.suspended.remove(m)
 	c.lists.uninformed.remove(m)
 }
 
 // endTurnLocked puts a member behind all others.
 func (c *coordinator) endTurnLocked(m *member) {
+	c.removeOpenLocked(m)
 	c.turns++
 	m.turn = c.turns
-	c.lists.byTurn.pushBack(m)
+	c.reopenLocked(m.Name)
+}
+
+// reopenLocked lets searches visit a member again, if it is still in the group. It keeps its turn.
+func (c *coordinator) reopenLocked(name lease.Member) {
+	if m := c.members[name]; m != nil && !m.isOpen {
+		m.isOpen = true
+		btree.Set(&c.lists.open, m.turn, m)
+	}
+}
+
+func (c *coordinator) removeOpenLocked(m *member) {
+	if m.isOpen {
+		m.isOpen = false
+		btree.Delete(&c.lists.open, m.turn)
+	}
 }
 
 // memberList is an ordered set of members. Its zero value is empty.
@@ -65,28 +87,15 @@ func (l *memberList) remove(m *member) {
 	}
 }
 
-// first returns the first member, or nil.
-func (l *memberList) first() *member { return memberAt(l.order.Front()) }
-
-// after returns the member that follows one of the list, or nil.
-func (l *memberList) after(m *member) *member { return memberAt(l.elements[m].Next()) }
-
 // all yields the members in order. The caller may remove the one that it has just got.
 func (l *memberList) all() iter.Seq[*member] {
 	return func(yield func(*member) bool) {
 		for e := l.order.Front(); e != nil; {
-			m := memberAt(e)
+			m := e.Value.(*member)
 			e = e.Next()
 			if !yield(m) {
 				return
 			}
 		}
 	}
-}
-
-func memberAt(e *list.Element) *member {
-	if e == nil {
-		return nil
-	}
-	return e.Value.(*member)
 }

@@ -27,13 +27,14 @@ type Caller struct {
 	Fence      leader.Fence // That of the node when the client connected.
 
 	// The front end sets these fields before the first request.
-	ReadsZstd    bool                   // The client can decompress batches. Otherwise its subscriptions unpack them.
-	ReadsShort   bool                   // The client understands batches that share their publishers; see shorten.
-	ReadsPlain   bool                   // The client wants protocol.Records instead of stored batches.
-	ReadsPieces  bool                   // The client does not get stored batches, so a delivery may have a piece of one.
-	IsWorker     bool                   // The client runs jobs that it gets on another connection.
-	BatchVersion uint8                  // The newest batch format that the client understands, or 0 for any.
-	Welcomed     protocol.ResolvedTopic // The topic that WELCOME has described to the client.
+	ReadsZstd     bool                   // The client can decompress batches. Otherwise its subscriptions unpack them.
+	ReadsZstdRuns bool                   // The client can decompress a run that is a whole batch.
+	ReadsShort    bool                   // The client understands batches that share their publishers; see shorten.
+	ReadsPlain    bool                   // The client wants protocol.Records instead of stored batches.
+	ReadsPieces   bool                   // The client does not get stored batches, so a delivery may have a piece of one.
+	IsWorker      bool                   // The client runs jobs that it gets on another connection.
+	BatchVersion  uint8                  // The newest batch format that the client understands, or 0 for any.
+	Welcomed      protocol.ResolvedTopic // The topic that WELCOME has described to the client.
 
 	unprivileged bool // The identity had no right at all when it connected.
 	ctx          context.Context

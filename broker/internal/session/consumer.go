@@ -374,11 +374,12 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 			c.oversized = bytes
 			break
 		}
+		blob := b.Records
 		if fail = c.reader.Unpack(&b); fail != nil {
 			break
 		}
 		unpacked += len(b.Records)
-		fail = c.reader.Corrupt(c.send(&part, &b, leased, count)) // Corrupt returns nil for a nil error.
+		fail = c.reader.Corrupt(c.send(&part, &b, blob, leased, count)) // Corrupt returns nil for a nil error.
 		if fail != nil {
 			break
 		}
@@ -417,12 +418,17 @@ func (c *consumer) busy() bool {
 
 // send sends up to count leased records of one batch and removes them from the lease. The broker itself acknowledges
 // records that have expired, that compaction has removed, or that the group's filters leave out, so that the group does
-// not wait for them. Each such record ends a run, because a run has consecutive offsets.
-func (c *consumer) send(part *topicstate.Partition, b *batch.Batch, leased *lease.Range, count int) error {
+// not wait for them. Each such record ends a run, because a run has consecutive offsets. b is unpacked, and blob
+// has its records as they are stored.
+func (c *consumer) send(part *topicstate.Partition, b *batch.Batch, blob []byte, leased *lease.Range, count int) error {
 	var skipped []protocol.Settlement
 	run := newRun(part, b)
 	run.Attempt = leased.Attempt
 	flush := func() {
+		// Only a run of every record may be the stored blob. A member must not see the records that it was not leased.
+		if run.Count == b.Count && c.caller.ReadsZstdRuns {
+			run.Records = blob
+		}
 		if run.Count > 0 {
 			c.emit(&run)
 			run.Count = 0
@@ -545,7 +551,7 @@ func (c *consumer) flush() {
 }
 
 func (c *consumer) countDelivered(m *protocol.Run) {
-	c.reader.CountDelivered(int64(m.Count), int64(len(m.Records)))
+	c.reader.CountDelivered(int64(m.Count), int64(batch.UnpackedLen(m.Records)))
 }
 
 // Settle handles a member's settlements, and answers once they are in the log. It runs in the goroutine that reads

@@ -157,7 +157,8 @@ func (s *subscription) serve(buf *ReadBuffer) (served bool, fail *apierror.Error
 			d = delivery{}
 		}
 
-		// Such a client gets runs of plain records instead of stored batches.
+		// Such a client gets runs instead of stored batches. Its credit bounds its memory, so that counts unpacked bytes.
+		size := len(part.Batches)
 		if s.caller.ReadsPlain {
 			before := d.runs
 			if fail := d.runs.add(&s.reader, cur, &part); fail != nil {
@@ -165,12 +166,13 @@ func (s *subscription) serve(buf *ReadBuffer) (served bool, fail *apierror.Error
 				s.send(&d)
 				return true, s.onReadError(cur, fail)
 			}
+			size += d.runs.saved - before.saved
 		}
 
 		d.parts = append(d.parts, part)
 		d.cursors = append(d.cursors, cur)
-		d.bytes += partOverheadBytes + len(part.Topic) + len(part.Batches)
-		d.cost.bytes += int64(len(part.Batches))
+		d.bytes += partOverheadBytes + len(part.Topic) + size
+		d.cost.bytes += int64(size)
 		d.cost.records += int64(part.Records)
 	}
 

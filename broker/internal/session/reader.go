@@ -216,8 +216,8 @@ func (r *Reader) Deliverable(stored []byte) (left []byte, records uint32, _ *api
 	return left, records, r.Corrupt(err)
 }
 
-// readUnpacked is like Read, but decompresses the batches, for a client that cannot. If the first batch exceeds the
-// share, a client that needs no whole batches gets a piece of it.
+// readUnpacked is like Read, but decompresses each batch that the client cannot get as it is. maxBytes counts unpacked
+// bytes. If the first batch exceeds the share, a client that needs no whole batches gets a piece of it.
 func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, maxBytes int, share *Share, buf *[]byte) (
 	_ []byte, next topic.Offset, fail *apierror.Error) {
 	start := len(*buf)
@@ -228,6 +228,7 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, maxBytes 
 	var b batch.Batch
 	out := (*buf)[:start]
 	inPlace := true
+	saved := 0 // by the batches that stay compressed
 
 	for len(rest) > 0 {
 		if rest, fail = r.Parse(rest, &b); fail != nil {
@@ -245,16 +246,22 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, maxBytes 
 			return (*buf)[start:], next, r.Corrupt(err)
 		}
 
-		if inPlace && !batch.IsCompressed(b.Records) {
+		if inPlace && saved == 0 && !batch.IsCompressed(b.Records) {
 			out = out[:len(out)+len(b.Raw)]
 			continue
 		}
 
 		// Leave a batch that does not fit for the next read. The first one is always taken, so that the reader advances.
-		if len(out) > start && len(out)-start+size > maxBytes {
+		if len(out) > start && len(out)-start+saved+size > maxBytes {
 			next = b.BaseOffset
 			r.scanned = r.scanned - len(b.Raw) - len(rest)
 			break
+		}
+
+		if !batch.IsCompressed(b.Records) || r.isOneRun(&b) {
+			out = append(out, b.Raw...)
+			saved += size - len(b.Raw)
+			continue
 		}
 
 		if fail = r.Unpack(&b); fail != nil {
@@ -269,6 +276,13 @@ func (r *Reader) readUnpacked(id topic.PartitionID, from topic.Offset, maxBytes 
 
 	*buf = out
 	return out[start:], next, fail
+}
+
+// isOneRun reports whether the client can get a compressed batch of the last read as it is stored, in one run. That
+// needs every record of the batch to be deliverable.
+func (r *Reader) isOneRun(b *batch.Batch) bool {
+	noneExpired := b.MinTTLMs == 0 || r.nowMs-b.TimeMs < int64(b.MinTTLMs)
+	return r.caller.ReadsPlain && r.caller.ReadsZstdRuns && b.BaseOffset >= r.from && b.Removed == "" && noneExpired
 }
 
 // Corrupt reports an error of package batch as corruption of the records of the last read. It returns nil for nil.

@@ -36,12 +36,13 @@ func overheadOf(r *protocol.Run) int {
 type runs struct {
 	list     []protocol.Run
 	overhead int
+	saved    int // how many bytes the compressed runs are smaller than their records
 }
 
 func (r *runs) full() bool { return r.overhead >= protocol.RunsMax*runBytes }
 
 // add adds the records of a part from the cursor on, and lowers part.Next if some do not fit. The batches of the part
-// must be uncompressed.
+// must come from readUnpacked.
 func (r *runs) add(reader *Reader, cur *cursor, part *protocol.DeliverPart) (fail *apierror.Error) {
 	p := topicstate.Partition{ID: cur.id, Topic: cur.key.name, Index: cur.key.partition, Incarnation: cur.key.incarnation}
 	var b batch.Batch
@@ -64,6 +65,10 @@ func (r *runs) add(reader *Reader, cur *cursor, part *protocol.DeliverPart) (fai
 // record that did not fit, or -1 if all did.
 func (r *runs) addBatch(reader *Reader, p *topicstate.Partition, b *batch.Batch, from topic.Offset) (topic.Offset,
 	error) {
+	if batch.IsCompressed(b.Records) {
+		return r.addCompressed(p, b), nil
+	}
+
 	var record batch.Record
 	var last *protocol.Run
 	var names batch.Names
@@ -95,6 +100,22 @@ func (r *runs) addBatch(reader *Reader, p *topicstate.Partition, b *batch.Batch,
 	}
 
 	return -1, records.Err()
+}
+
+// addCompressed is addBatch for a batch that stays compressed. See Reader.isOneRun.
+func (r *runs) addCompressed(p *topicstate.Partition, b *batch.Batch) topic.Offset {
+	if r.full() {
+		return b.BaseOffset
+	}
+
+	run := newRun(p, b)
+	run.Offset = int64(b.BaseOffset)
+	run.Count = b.Count
+	run.Records = b.Records
+	r.list = append(r.list, run)
+	r.overhead += overheadOf(&run)
+	r.saved += batch.UnpackedLen(b.Records) - len(b.Records)
+	return -1
 }
 
 // frame returns the frame for the parts from which the runs were made.

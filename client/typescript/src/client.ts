@@ -50,7 +50,7 @@ export interface Health {
 // biome-ignore format: a table
 const clientOptions = [
   "servers", "certFile", "keyFile", "caFile", "cert", "key", "ca", "serverName", "trustDomain", "keyMode", "context",
-  "discovery", "timeout", "bufferBytes", "worker", "onWarning", "tracer",
+  "discovery", "timeout", "bufferBytes", "compression", "worker", "onWarning", "tracer",
 ] as const;
 const recordOptions = ["key", "headers", "ttl", "eventTime", "partition"] as const;
 const publishOptions = [...recordOptions, ...callOptions, "expectOffset", "idempotencyKey"] as const;

@@ -62,7 +62,8 @@ export class Connection {
     this.#listener = listener;
 
     const name = target.serverName || server.host;
-    const features = target.discovery ? ["plain", "progress", "members"] : ["plain", "progress"];
+    const features = ["plain", "progress", "zstd", "zstd_runs"];
+    if (target.discovery) features.push("members");
     if (target.worker) features.push("worker");
     const offered = findTicket(credentials, name);
 

@@ -1,7 +1,7 @@
 import { setImmediate } from "node:timers/promises";
 import { checkInteger, WaxwingError } from "./errors.js";
 import { Link } from "./link.js";
-import type { ClientOptions } from "./options.js";
+import { type ClientOptions, checkBoolean } from "./options.js";
 import { Outbox } from "./outbox.js";
 import { Producer } from "./producer.js";
 import { Writer } from "./writer.js";
@@ -19,7 +19,7 @@ export class Core {
     this.#options = options;
     this.link = new Link(options);
     this.outbox = new Outbox(checkInteger("bufferBytes", options.bufferBytes ?? 64 << 20, 1));
-    this.producer = new Producer(this.link, this.outbox);
+    this.producer = new Producer(this.link, this.outbox, checkBoolean("compression", options.compression ?? true));
     this.writer = new Writer(this.link, this.outbox);
   }
 

@@ -3,6 +3,7 @@
 // Each function follows one table of PROTOCOL.md, and leaves out the fields that the client does not use. They are
 // object literals, and not one loop over lists of names, so that V8 builds each object in one step.
 import { Decoder } from "@msgpack/msgpack";
+import { decompress } from "./compression.js";
 import { brokerError, type WaxwingError } from "./errors.js";
 import { Kind } from "./wire.js";
 
@@ -25,7 +26,7 @@ export function decodeRecord(bytes: Uint8Array): RecordFields {
 /** Decodes records that follow each other, as in a run. */
 export function decodeRecords(bytes: Uint8Array): RecordFields[] {
   const records = [];
-  for (const fields of decoder.decodeMulti(bytes)) records.push(record(fields as Fields));
+  for (const fields of decoder.decodeMulti(decompress(bytes))) records.push(record(fields as Fields));
   return records;
 }
 

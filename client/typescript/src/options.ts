@@ -34,6 +34,11 @@ export interface ClientOptions {
   /** The most memory for records that are not yet acknowledged. Default: 64 MiB. */
   bufferBytes?: number | undefined;
   /**
+   * Whether batches of 4 KiB or more are compressed with zstd. Turn it off if secrets share a partition with data that
+   * an attacker chooses (see SECURITY.md). Default: true.
+   */
+  compression?: boolean | undefined;
+  /**
    * The client publishes for a worker that gets its jobs from another client. It may then fill a queue that its
    * identity may consume to twice the limit, and gets `limit` beyond that. Default: false.
    */
@@ -87,8 +92,7 @@ export function resolveTarget(options: ClientOptions, warn: (warning: WaxwingErr
   }
   if (keyMode !== "private" && keyMode !== "any") throw optionsError(`key mode "${keyMode}": use private or any`);
 
-  const { worker = false } = options;
-  if (typeof worker !== "boolean") throw optionsError(`worker "${worker}": use true or false`);
+  checkBoolean("worker", options.worker ?? false);
 
   if (env.WAXWING_CONTEXT && env.WAXWING_SERVER && !options.servers && !hasServers(context, servers)) {
     warn(
@@ -166,6 +170,12 @@ function hasServers(context: Context, list: string): boolean {
   const namesOf = (servers: string) => servers.split(",").map((text) => nameOf(configuredServer(text)));
   const own = String(context.servers ?? "");
   return !own || namesOf(list).every((name) => namesOf(own).includes(name));
+}
+
+/** Plain JavaScript may pass the text "false", which would count as true. */
+export function checkBoolean(name: string, value: unknown): boolean {
+  if (typeof value !== "boolean") throw optionsError(`${name} "${value}": use true or false`);
+  return value;
 }
 
 function discoveryOf(option: unknown, setting: string): boolean {

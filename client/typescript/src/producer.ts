@@ -1,5 +1,6 @@
 import { randomBytes } from "node:crypto";
 import { setImmediate } from "node:timers";
+import { Compressor } from "./compression.js";
 import type { Answer, Connection } from "./connection.js";
 import { errorOf, type Published, type PublishedBatch, type ResolvedTopic, type TopicsResolved } from "./decode.js";
 import { failure, type Outcome, WaxwingError } from "./errors.js";
@@ -48,6 +49,7 @@ class Topic {
   readonly batches = new Set<Batch>();
   /** The epoch and sequence of each partition's next batch. A partition without an entry starts a new epoch. */
   readonly numbers = new Map<number, { epoch: number; sequence: number }>();
+  readonly compressor = new Compressor();
   incarnation = 0;
   partitions = 0;
   /** After this time, the incarnation and the number of partitions must be resolved again. */
@@ -86,6 +88,7 @@ export function partitionOf(record: Outgoing, partitions: number, keyless: numbe
 export class Producer implements User {
   readonly #link: Link;
   readonly #outbox: Outbox;
+  readonly #compresses: boolean;
   /** Ordered by when they were last resolved, oldest first. */
   readonly #topics = new Map<string, Topic>();
   /** The topics that have queued records or batches. */
@@ -96,9 +99,10 @@ export class Producer implements User {
   /** When onTick must next look for records that have timed out or were aborted. */
   #sweepAt = Infinity;
 
-  constructor(link: Link, outbox: Outbox) {
+  constructor(link: Link, outbox: Outbox, compresses: boolean) {
     this.#link = link;
     this.#outbox = outbox;
+    this.#compresses = compresses;
     outbox.refusedTopics = () => [...this.#busy].filter((topic) => topic.reason?.code === "overloaded");
   }
 
@@ -316,15 +320,22 @@ export class Producer implements User {
   }
 
   #sendFrame(connection: Connection, batches: Batch[]): void {
+    let saved = 0;
     const fields = batches.map((batch) => {
       const { topic, partition, epoch, sequence, records, blob } = batch;
       batch.inFlight = true;
+      const sent = this.#compresses ? topic.compressor.compress(blob) : blob;
+      saved += blob.length - sent.length;
 
       // The second sequence is the field `acked`: no earlier batch of this partition will be repeated.
-      return [topic.name, partition, topic.incarnation, epoch, sequence, sequence, false, 0, records.length, blob];
+      return [topic.name, partition, topic.incarnation, epoch, sequence, sequence, false, 0, records.length, sent];
     });
 
+    // The broker's window counts records before compression.
+    connection.unansweredBytes += saved;
     connection.ask<Published>([Kind.publish, batches[0]?.producer, false, fields], (answer) => {
+      connection.unansweredBytes -= saved;
+
       // An ERROR applies to all batches. PUBLISHED has a result for each, and its errors name their batch.
       const results: Answer<PublishedBatch>[] =
         answer instanceof WaxwingError ? batches.map(() => answer) : answer.batches;

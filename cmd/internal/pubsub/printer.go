@@ -14,29 +14,31 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
+const outputBufferBytes = 64 << 10
+
 // Printer prints messages.
 type Printer struct {
 	Out     *bufio.Writer
-	live    bool   // flush after each message
 	Form    string // the value of -o
 	headers bool
 	handles bool // also print handles with -o jsonl
 	color   bool
 	JSON    *json.Encoder
+	encoder recordjson.Encoder
 }
 
 // NewPrinter returns a printer for standard output, in the format of -o. With headers, Pretty shows the headers of each
 // message, too.
 func NewPrinter(a *cli.App, headers bool) *Printer {
-	out := bufio.NewWriterSize(a.Stdout, 64<<10)
-	p := &Printer{Out: out, live: true, Form: a.Flags.Output, headers: headers, JSON: json.NewEncoder(out)}
+	out := bufio.NewWriterSize(a.Stdout, outputBufferBytes)
+	p := &Printer{Out: out, Form: a.Flags.Output, headers: headers, JSON: json.NewEncoder(out)}
 	p.JSON.SetEscapeHTML(false)
 	p.color = a.Flags.Color == "always" || a.Flags.Color == "auto" && cli.IsTerminal(a.Stdout) &&
 		a.Env("NO_COLOR") == ""
 	return p
 }
 
-// Print prints one message. With live, the reader of a pipe gets it at once.
+// Print prints one message, and flushes Out.
 func (p *Printer) Print(m *client.Message) error {
 	var err error
 	switch p.Form {
@@ -46,18 +48,30 @@ func (p *Printer) Print(m *client.Message) error {
 	case "body":
 		_, err = p.Out.Write(m.Body)
 	case "json", "jsonl":
-		j := MessageJSON(m)
-		if p.handles {
-			j.Handle = handleOf(m)
-		}
-		err = p.JSON.Encode(j)
+		err = p.printJSON(m)
 	default:
 		err = p.Pretty(m)
 	}
 
-	if err == nil && p.live {
+	if err == nil {
 		err = p.Out.Flush()
 	}
+	return err
+}
+
+// printJSON prints the line of MessageJSON, without the cost of reflection.
+func (p *Printer) printJSON(m *client.Message) error {
+	line := append(p.Out.AvailableBuffer(), '{')
+	if p.handles {
+		line = append(line, `"handle":`...)
+		line = recordjson.AppendString(line, handleOf(m))
+		line = append(line, ',')
+	}
+
+	meta := metaOf(m)
+	p.encoder.Begin(m.Topic, m.Partition, &meta)
+	line = p.encoder.Append(line, m.Offset, (*batch.Record)(&m.Record))
+	_, err := p.Out.Write(append(line, "}\n"...))
 	return err
 }
 
@@ -114,11 +128,16 @@ func (p *Printer) Pretty(m *client.Message) error {
 
 // MessageJSON returns a line of -o jsonl. pub --jsonl accepts it.
 func MessageJSON(m *client.Message) *recordjson.Record {
+	meta := metaOf(m)
+	return recordjson.Of(m.Topic, m.Partition, m.Offset, &meta, (*batch.Record)(&m.Record))
+}
+
+func metaOf(m *client.Message) batch.Meta {
 	meta := batch.Meta{TimeMs: m.Time.UnixMilli(), Publisher: m.Publisher, SPKI: m.PublisherSPKI,
 		PolicyVersion: m.PolicyVersion}
 	if o := m.Origin; o != nil {
 		meta.Origin = &batch.Origin{Topic: o.Topic, Partition: o.Partition, Offset: topic.Offset(o.Offset),
 			TimeMs: o.Time.UnixMilli(), Publisher: o.Publisher, SPKI: o.PublisherSPKI, Reason: o.Reason, Count: o.Attempts}
 	}
-	return recordjson.Of(m.Topic, m.Partition, m.Offset, &meta, (*batch.Record)(&m.Record))
+	return meta
 }

@@ -330,11 +330,23 @@ func (o *SubOptions) reachedCount(shown int) bool { return o.Count > 0 && shown 
 // printMessages shows messages and counts them. Unless found is nil, it shows only those that match.
 func printMessages(ctx context.Context, a *cli.App, sub *client.Subscription, o *SubOptions,
 	idle *idleTimer, found *recordSearch) (int, error) {
+	reading, failOutput := context.WithCancelCause(ctx)
+	defer failOutput(nil)
+
+	// Nothing is acknowledged here, so a record need not be written before the next one is read. On a terminal, it must
+	// keep its place among the notes.
 	p := NewPrinter(a, o.Headers)
-	defer p.Flush()
+	if !cli.IsTerminal(a.Stdout) {
+		out := newDelayedWriter(a.Stdout, failOutput)
+		defer out.Flush()
+		p.Out.Reset(out)
+	}
 
 	shown := 0
-	for m, err := range sub.Messages(ctx) {
+	for m, err := range sub.Messages(reading) {
+		if reading.Err() != nil && ctx.Err() == nil {
+			return shown, context.Cause(reading)
+		}
 		if err != nil {
 			return shown, err
 		}

@@ -10,7 +10,7 @@ func (t *Table) drop(r Record, h *heldRecord) {
 		return
 	}
 
-	h.setSettling(true)
+	t.setSettling(h, true)
 	t.interrupted = append(t.interrupted, Ended{Record: r, Member: h.holder.name, Attempt: h.attempt, Suspect: h.suspect})
 }
 

@@ -23,7 +23,7 @@ func (t *Table) Seize(now time.Time, operator Member, attempts map[Record]uint64
 	for r, attempt := range attempts {
 		t.Register(now, operator, r, attempt, true)
 		h := t.heldAt(r)
-		h.setSettling(true)
+		t.setSettling(h, true)
 		h.answered = true
 	}
 

@@ -80,6 +80,9 @@ type Table struct {
 	// nil.
 	ScanWaits func(topic.PartitionID) bool
 
+	// OnRoom is called when one of the numbers that Held returns for a member falls.
+	OnRoom func(Member)
+
 	MaxDeliver uint64 // The group's limit of deliveries for each record; 0 means no limit.
 	LowMemory  bool   // While it is set, each partition queues only a few records behind their keys.
 	SpareBytes int    // The memory that the group's identity has left for records. It limits those that are given back.
@@ -125,7 +128,7 @@ type Table struct {
 func New(ackWait time.Duration, maxInFlight int) *Table {
 	return &Table{ackWait: ackWait, maxInFlight: maxInFlight, ranks: []*rank{{}}, holders: map[Member]*holder{},
 		lastDelivery: map[Record]delivery{}, refused: map[Record]time.Duration{},
-		SpareBytes: math.MaxInt, Counted: func(_ Record, number uint64) uint64 { return number }}
+		OnRoom: func(Member) {}, SpareBytes: math.MaxInt, Counted: func(_ Record, number uint64) uint64 { return number }}
 }
 
 // NewScanning returns a table that leases a record only after it was scanned (AddScanned), and leases records with the
@@ -173,11 +176,12 @@ func (t *Table) hold(r Record, h heldRecord) {
 
 // setSettling sets h.settling, and keeps the member's number of active leases in step. The member's isolation ends once
 // it has finished its suspect.
-func (h *heldRecord) setSettling(settling bool) {
+func (t *Table) setSettling(h *heldRecord, settling bool) {
 	switch {
 	case settling == h.settling:
 	case settling:
 		h.holder.active--
+		t.OnRoom(h.holder.name)
 		if h.holder.active == 0 || h.suspect {
 			h.holder.isolatedUntil = time.Time{}
 		}
@@ -191,7 +195,7 @@ func (h *heldRecord) setSettling(settling bool) {
 // the retryLead of their rank, and first deliveries lower it. Both lower that of all higher ranks. A refused record is
 // a retry, although its attempt has not risen.
 func (t *Table) finish(now time.Time, r Record, h *heldRecord) {
-	h.setSettling(true)
+	t.setSettling(h, true)
 
 	own := t.rankOf(r)
 	own.finishedAt = now
@@ -207,8 +211,9 @@ func (t *Table) finish(now time.Time, r Record, h *heldRecord) {
 
 // release ends a lease. h is not valid afterwards.
 func (t *Table) release(r Record, h *heldRecord) {
-	h.setSettling(true)
+	t.setSettling(h, true)
 	h.holder.held--
+	t.OnRoom(h.holder.name)
 	t.dropIfEmpty(h.holder)
 	t.held.Delete(uint64(r.Partition), int64(r.Offset))
 }
@@ -330,7 +335,7 @@ func (t *Table) Transfer(from, to Member, r Record, attempt uint64, alone bool) 
 	moved.holder = t.holderOf(to)
 	moved.alone = alone
 	t.hold(r, moved)
-	t.heldAt(r).setSettling(true)
+	t.setSettling(t.heldAt(r), true)
 	return true
 }
 
@@ -552,7 +557,7 @@ func (t *Table) HeldIn(r Record, count uint32) iter.Seq[Record] {
 // Undo reports that a settlement was rejected, or that its outcome is unknown. The member keeps the record.
 func (t *Table) Undo(now time.Time, r Record) {
 	if h := t.heldAt(r); h != nil {
-		h.setSettling(false)
+		t.setSettling(h, false)
 		h.answered = false
 		h.until = now.Add(t.ackWait)
 		t.noteExpiry(h.until)

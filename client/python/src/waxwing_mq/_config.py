@@ -39,6 +39,11 @@ class Options(TypedDict, total=False):
     """Seconds for which a call waits and tries again; 30 by default."""
     buffer_bytes: int
     """Publishing waits while this many bytes of records are unacknowledged; 8 MiB by default."""
+    compression: bool
+    """Whether batches of 4 KiB or more are compressed with zstd; True by default.
+
+    Turn it off if secrets share a partition with data that an attacker chooses (see SECURITY.md).
+    """
     worker: bool
     """The client publishes for a worker that gets its jobs from another client; False by default.
 
@@ -60,6 +65,7 @@ class Config:
     discovery: bool
     timeout: float
     buffer_bytes: int
+    compression: bool
     worker: bool
     tracer: Tracing | None
 
@@ -83,7 +89,7 @@ def checked(options: Mapping[str, Any], known: Any) -> dict[str, Any]:
             given[name] = seconds(name, value, zero=name == "grace")
         elif name in ("buffer_bytes", "concurrency", "window") and (not isinstance(value, int) or value < 1):
             raise ValueError(f"{name} is {value!r}; it must be a whole number from 1")
-        elif name in ("discovery", "worker") and not isinstance(value, bool):
+        elif name in ("compression", "discovery", "worker") and not isinstance(value, bool):
             raise ValueError(f"{name} is {value!r}; it must be True or False")
         elif name == "tracer" and not isinstance(value, Tracing):
             raise TypeError(f"tracer is {value!r}; it must be a waxwing_mq.otel.Tracer")
@@ -161,6 +167,7 @@ def resolve(options: Options) -> Config:
         discovery=discovery,
         timeout=seconds("timeout", options.get("timeout", 30)),
         buffer_bytes=options.get("buffer_bytes", 8 << 20),
+        compression=options.get("compression", True),
         worker=options.get("worker", False),
         tracer=options.get("tracer"),
     )

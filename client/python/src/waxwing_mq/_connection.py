@@ -62,7 +62,9 @@ class Connection(asyncio.Protocol):
         self.ended: Exception | None = None
         self.members: list[str] = []  # From the last MEMBERS, which may come before the engine uses the connection.
 
-        self.features = ["plain", "progress", "members"] if discovery else ["plain", "progress"]
+        self.features = ["plain", "progress", "zstd", "zstd_runs"]
+        if discovery:
+            self.features.append("members")
         self._on_push = on_push
         self._on_end = on_end
         self._incoming = ssl.MemoryBIO()

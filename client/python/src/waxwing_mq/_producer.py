@@ -19,6 +19,7 @@ from typing import Any
 import msgpack
 
 from . import _wire as wire
+from ._compression import Compressor
 from ._connection import Answer
 from ._engine import Engine, retry_pause
 from ._internals import is_held
@@ -45,6 +46,7 @@ class Topic:
         self.count = partitions
         self.partitions: dict[int, Partition] = {}
         self.keyless_counter = random.getrandbits(31)  # Picks the partition for records without a key.
+        self.compressor = Compressor()  # Only the engine's thread uses it.
         self.resolved = monotonic()
         self.used = self.resolved  # When its latest batch began.
 
@@ -457,6 +459,10 @@ class Producer:
                 fields.append([*place, *numbers, False, 0, len(batch.records), b"".join(batch.records)])
 
         for producer, batches, fields in frames:
+            # Without the lock, the program can publish further records meanwhile.
+            if self.engine.config.compression:
+                for batch, batch_fields in zip(batches, fields, strict=True):
+                    batch_fields[-1] = batch.partition.topic.compressor.compress(batch_fields[-1])
             connection.request(wire.PUBLISH, [producer, False, fields], partial(self._on_answer, batches))
 
     def _on_answer(self, batches: list[Batch], answer: Answer) -> None:

@@ -7,6 +7,8 @@ from typing import Any, Final
 
 import msgpack
 
+from ._compression import decompress
+
 HELLO, WELCOME, REFUSED, ERROR, EVENT, PING, PONG = range(1, 8)
 PUBLISH = 16
 SCHEDULE = 20
@@ -93,7 +95,7 @@ def unix_ms(time: datetime) -> int:
 
 def records_of(blob: bytes, count: int) -> list[Fields]:
     """Decodes consecutive records in one call, by putting the header of a msgpack array before them."""
-    records: list[Fields] = msgpack.unpackb(b"\xdd" + count.to_bytes(4) + blob)
+    records: list[Fields] = msgpack.unpackb(b"\xdd" + count.to_bytes(4) + decompress(blob))
     return records
 
 
