@@ -172,6 +172,7 @@ linters:
           deny:
             - pkg: github.com/pierrec/lz4
           files:
+            - "!${config-path}/protocol/batch/kafkacodec/**"
             - "!${config-path}/broker/internal/kafka/**"
         franz-go:
           deny:

@@ -102,6 +102,7 @@ func New(o Options) (*Server, error) {
 	}
 	n.Reads = session.NewReadBudget(o.Limits, o.Registerer)
 	n.Unpacked.BytesMax = o.Limits.MemoryBytes / 64 // the cache of decompressed batches
+	n.Transcoded.BytesMax = o.Limits.MemoryBytes / 256
 
 	s := &Server{
 		node:            n,

@@ -74,7 +74,8 @@ type TopicSpec struct {
 	// MaxEventAhead refuses records whose event time is further ahead of the broker's clock, unless AppendTime is set.
 	// 0 means no limit.
 	MaxEventAhead time.Duration `json:"max_event_ahead"`
-	// KafkaCompression is the codec in which Kafka's clients get the records: gzip, snappy, lz4 or zstd. "" means none.
+	// KafkaCompression is the codec in which Kafka's clients get the records: gzip, snappy, lz4 or zstd. With "", they get
+	// that of a Kafka producer, and other records uncompressed.
 	KafkaCompression string `json:"kafka_compression" max:"16"`
 
 	// Tiered moves old records from the disks to the archive's bucket, where readers still get them. If it is turned off

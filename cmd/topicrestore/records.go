@@ -61,6 +61,8 @@ type frame struct {
 
 // framer gathers batches into frames. The source mixes its partitions, and may have a batch for each record.
 type framer struct {
+	transcoder
+
 	send    func(partition uint32, full frame) (more bool)
 	open    []frame // by partition
 	bytes   int     // of all open frames
@@ -69,6 +71,10 @@ type framer struct {
 
 // add copies a batch into the frame of its partition.
 func (f *framer) add(partition uint32, b *batch.Batch) error {
+	if err := f.transcode(b); err != nil {
+		return err
+	}
+
 	size := batch.ImportSize(b)
 	open := &f.open[partition]
 

@@ -1,10 +1,13 @@
 package topicrestore
 
 import (
+	"bytes"
+	"compress/gzip"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/batch/kafkacodec"
 )
 
 func TestFramerLimitsEachFrameAndAllTogether(t *testing.T) {
@@ -35,5 +38,37 @@ func TestFramerLimitsEachFrameAndAllTogether(t *testing.T) {
 		if waiting != 0 {
 			t.Errorf("with %d partitions, %d batches were not sent", partitions, waiting)
 		}
+	}
+}
+
+func TestBrokerAcceptsTheBatchOfAKafkaProducer(t *testing.T) {
+	body := bytes.Repeat([]byte("x"), 1000)
+	want := batch.AppendRecord(nil, &batch.Record{Body: body, EventTime: batch.EventTime(1_700_000_000_000)})
+
+	// The record has a length of 1,007, no key, a value of 1,000 bytes and no headers.
+	var compressed bytes.Buffer
+	w := gzip.NewWriter(&compressed)
+	_, _ = w.Write([]byte("\xde\x0f\x00\x00\x00\x01\xd0\x0f" + string(body) + "\x00"))
+	_ = w.Close()
+
+	records := batch.KafkaRecords{Codec: kafkacodec.Gzip, BaseTimeMs: 1_700_000_000_000, Compressed: compressed.Bytes()}
+	blob, _ := records.Append(nil, len(want))
+	stored := batch.Batch{Meta: batch.Meta{Count: 1, Publisher: "p"}, Records: blob}
+	stored.Raw = batch.Append(nil, &stored.Meta, blob)
+
+	f := framer{open: make([]frame, 1)}
+	if err := f.add(0, &stored); err != nil {
+		t.Fatal(err)
+	}
+
+	var sent batch.Batch
+	if _, err := batch.Parse(f.open[0].batches[0], &sent); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := (&batch.Import{From: "t", To: "t", Limits: batch.DefaultLimits()}).Header(&sent); err != nil {
+		t.Errorf("the broker refuses it: %v", err)
+	}
+	if got, err := batch.Unpack(sent.Records); !bytes.Equal(got, want) || !batch.IsCompressed(sent.Records) {
+		t.Errorf("got %d bytes for other records: %v", len(sent.Records), err)
 	}
 }

@@ -46,12 +46,17 @@ func (r *restore) measure(ctx context.Context) (sizes []partitionSize, unwritten
 	sizes = make([]partitionSize, len(r.source.Partitions))
 	importer := r.client.Welcome().Identity
 	var offsets uint64
+	var t transcoder
 
 	err := r.source.Read(ctx, nil, func(partition uint32, b *batch.Batch) error {
+		sizes[partition].before += uint64(len(b.Raw))
+		if err := t.transcode(b); err != nil {
+			return err
+		}
+
 		convert := batch.Import{From: topic.Name(r.Topic), To: topic.Name(r.name), Partition: partition}
 		stored := uint64(convert.StoredSize(b, importer))
 
-		sizes[partition].before += uint64(len(b.Raw))
 		sizes[partition].after += stored
 		if b.End() > topic.Offset(r.begun.Next[partition]) {
 			unwritten += stored

@@ -29,6 +29,12 @@ func (c *UnpackCache) Unpack(b *Batch) error {
 		return nil
 	}
 
+	return c.Convert(b, (*Batch).Unpack)
+}
+
+// Convert lets convert replace b.Records, unless the cache has the result for that batch. All calls on one cache must
+// pass the same function. The records may be shared, so nobody may write to them.
+func (c *UnpackCache) Convert(b *Batch, convert func(*Batch) error) error {
 	header := b.Raw[:len(b.Raw)-len(b.Records)]
 	c.mu.Lock()
 	records, ok := c.records[string(header)]
@@ -39,8 +45,8 @@ func (c *UnpackCache) Unpack(b *Batch) error {
 		return nil
 	}
 
-	// Unpack without the lock. Two readers may then do the same work, and add keeps the first result.
-	if err := b.Unpack(); err != nil {
+	// Convert without the lock. Two readers may then do the same work, and add keeps the first result.
+	if err := convert(b); err != nil {
 		return err
 	}
 

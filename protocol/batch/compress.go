@@ -29,15 +29,21 @@ func (c *Compressor) Append(dst, blob []byte) ([]byte, bool) {
 	dst = c.encoder.EncodeAll(blob, dst)
 
 	// Readers refuse a blob that unpacks to more than ratioMax times its size, so pad one that compresses better.
-	if missing := len(blob)/ratioMax + 1 - (len(dst) - start); missing > 0 {
+	if missing := missingBytes(len(dst)-start, len(blob)); missing > 0 {
 		dst = appendPadding(dst, missing)
 	}
 
-	if len(dst)-start > len(blob)-len(blob)/5 {
+	if !paysOff(len(dst)-start, len(blob)) {
 		return dst[:start], false
 	}
 	return dst, true
 }
+
+// missingBytes returns how much a compressed blob must grow to stay within ratioMax.
+func missingBytes(packed, unpacked int) int { return max(unpacked/ratioMax+1-packed, 0) }
+
+// paysOff reports whether a compressed blob is at least a fifth smaller than its records.
+func paysOff(packed, unpacked int) bool { return packed <= unpacked-unpacked/5 }
 
 // appendPadding appends a skippable frame with n bytes of content.
 func appendPadding(dst []byte, n int) []byte {

@@ -4,7 +4,8 @@
 // broker validates the blob once (Scan) and then puts a header in front of it (Append). This stored batch is written to
 // disk and sent to consumers (Parse, Records). Records are never encoded again.
 //
-// A client may compress the blob (Compressor). It is stored and delivered as it came, and readers call Unpack.
+// A client may compress the blob (Compressor). It is stored and delivered as it came, and readers call Unpack. The
+// blob of a Kafka producer may keep Kafka's encoding (KafkaRecords), which Unpack converts.
 //
 // One record is a msgpack array. Only a record with an event time has the fifth element:
 //

@@ -18,9 +18,12 @@ import (
 //	+------+-------------+-------------------+-------------+
 //	| 0xc1 | 0x01 = zstd | unpacked size u32 | zstd frames |
 //	+------+-------------+-------------------+-------------+
+//
+// Codec 2 has other bytes after the size; see KafkaRecords.
 const (
 	compressedTag = 0xc1
 	codecZstd     = 1
+	codecKafka    = 2
 	sizeAt        = 2
 	framesAt      = 6
 )
@@ -61,7 +64,7 @@ func declaredSize(blob []byte) (int, error) {
 	if len(blob) <= framesAt {
 		return 0, badCompression("%d bytes are too few", len(blob))
 	}
-	if blob[1] != codecZstd {
+	if blob[1] != codecZstd && blob[1] != codecKafka {
 		return 0, badCompression("codec %d is unknown; this version knows %d (zstd)", blob[1], codecZstd)
 	}
 
@@ -107,6 +110,11 @@ var (
 
 // scanCompressed is Scan for a compressed blob.
 func scanCompressed(blob []byte, lim *Limits) (Info, error) {
+	// Kafka's consumers get such a blob unchecked, so only the Kafka port may create one.
+	if IsKafka(blob) {
+		return Info{}, badCompression("codec %d is reserved for the broker; use %d (zstd)", codecKafka, codecZstd)
+	}
+
 	scanSlots <- struct{}{}
 	defer func() { <-scanSlots }()
 
@@ -147,10 +155,14 @@ func unpackInto(buf, blob []byte) ([]byte, error) {
 	buf = slices.Grow(buf[:0], size+decoderSlack)
 
 	var plain []byte
-	err = decoders.Decode(func(decoder *zstd.Decoder) (err error) {
-		plain, err = decoder.DecodeAll(blob[framesAt:], buf[:0:size+decoderSlack])
-		return err
-	})
+	if IsKafka(blob) {
+		plain, err = unpackKafka(buf, blob, size)
+	} else {
+		err = decoders.Decode(func(decoder *zstd.Decoder) (err error) {
+			plain, err = decoder.DecodeAll(blob[framesAt:], buf[:0:size+decoderSlack])
+			return err
+		})
+	}
 	if err != nil {
 		return nil, badCompression("%w", err)
 	}

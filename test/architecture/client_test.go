@@ -17,9 +17,9 @@ func TestClientDependencies(t *testing.T) {
 		"client/internal/rpc", "protocol/topic", "internal/units", "protocol/recordjson", "internal/principal",
 		"internal/guard", "protocol/idempotency", "identity/dname",
 		"internal/safefile", "internal/secret", "internal/btree", "client/clientconfig", "internal/filelock",
-		"protocol/setting"}
+		"protocol/setting", "protocol/batch/kafkacodec"}
 
-	others := []string{"github.com/fsnotify/fsnotify", "github.com/klauspost/compress",
+	others := []string{"github.com/fsnotify/fsnotify", "github.com/klauspost/compress", "github.com/pierrec/lz4",
 		"github.com/spiffe/go-spiffe/v2/spiffeid", "github.com/vmihailenco/", "golang.org/x/sys",
 		"github.com/dustin/go-humanize", "github.com/xhit/go-str2duration"}
 	for _, p := range listFor(t, runtime.GOOS, runtime.GOARCH, "client") {

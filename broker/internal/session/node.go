@@ -45,6 +45,7 @@ type Node struct {
 	Backlog     *backlog.Meter
 	Compressors Compressors
 	Unpacked    batch.UnpackCache
+	Transcoded  batch.UnpackCache // batches of Kafka producers, compressed for native clients
 	Activity    activity.Sampler
 	Metrics     *Metrics
 	Logger      *slog.Logger

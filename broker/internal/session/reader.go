@@ -131,6 +131,13 @@ func (r *Reader) read(id topic.PartitionID, from topic.Offset, maxBytes int, dst
 	r.scanned = scanned
 	r.nowMs = n.Replica.LogTimeMs()
 
+	if r.caller.ReadsZstd || r.caller.ReadsZstdRuns {
+		out, next, err = r.transcode(out, len(dst), next, maxBytes)
+		if err != nil {
+			return nil, from, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)
+		}
+	}
+
 	mayNotRead := func(origin []byte) bool { return !r.May(topic.Name(origin)) }
 	visible, hidden, err := batch.RemoveByOrigin(out[len(dst):], mayNotRead, nil)
 	if err != nil {

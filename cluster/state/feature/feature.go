@@ -54,6 +54,10 @@ const (
 	// KafkaLeaders allows SetKafkaLeaders, and makes Unfence take its epoch from log time.
 	KafkaLeaders Feature = 4
 
+	// KafkaCodecs lets a batch be stored as batch.KafkaRecords. No command depends on it, but an older node could not read
+	// the records.
+	KafkaCodecs Feature = 4
+
 	// RefusingQueues makes max_records and max_bytes of a queue refuse publishes, instead of deleting jobs. No command
 	// depends on it. But an older node would admit every publish, and delete jobs once it leads.
 	RefusingQueues Feature = 4

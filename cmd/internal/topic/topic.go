@@ -33,7 +33,7 @@ var usage = map[string]string{
 	"max_message_bytes": "refuse records, and batches of Kafka clients, beyond this `size`",
 	"max_event_ahead":   "refuse records whose event time is more than this `time` in the future",
 	"kafka_compression": "send records to Kafka clients in this `codec`: gzip, snappy, lz4 or zstd",
-	"kafka_configs":     "`text` with Kafka topic configs that are stored for Kafka clients, but have no effect",
+	"kafka_configs":     "`text` with Kafka topic configs that only Kafka clients set and read",
 }
 
 // NewCommand returns `waxwing topic`.

@@ -79,8 +79,12 @@ func Decode(t testing.TB, raw []byte) (records []Record, next int64) {
 				continue
 			}
 
-			records = append(records, Record{b.FirstOffset + int64(r.OffsetDelta), b.FirstTimestamp + r.TimestampDelta64,
-				b.Attributes&0x08 != 0, r.Key, r.Value, r.Headers})
+			timeMs, appendTime := b.FirstTimestamp+r.TimestampDelta64, b.Attributes&0x08 != 0
+			if appendTime {
+				timeMs = b.MaxTimestamp
+			}
+			records = append(records, Record{b.FirstOffset + int64(r.OffsetDelta), timeMs, appendTime, r.Key, r.Value,
+				r.Headers})
 		}
 	}
 

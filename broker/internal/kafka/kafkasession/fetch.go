@@ -70,11 +70,17 @@ type Fetched struct {
 
 // FetchEncoder writes the records of all parts into one output.
 type FetchEncoder interface {
-	// BeginPart begins the records of a partition. compression is the setting kafka_compression of its topic.
+	// BeginPart begins the records of a partition. compression is the compression.type of its topic.
 	BeginPart(compression string)
 
 	// Add appends a record, unless the output would then exceed maxBytes.
 	Add(at topic.Offset, m *batch.Meta, r *batch.Record, maxBytes int) bool
+
+	// StoredSize returns how many bytes AddStored would append for a batch, or 0 if its records must go through Add.
+	StoredSize(b *batch.Batch) int
+
+	// AddStored appends all records of a batch, compressed as they are stored.
+	AddStored(b *batch.Batch)
 
 	// EndPart ends a part that has all records of the offsets from..next-1. The output stays within maxBytes.
 	EndPart(from, next topic.Offset, maxBytes int)
@@ -107,7 +113,7 @@ type fetching struct {
 
 	finished groupstate.FinishedJobs // the jobs that are left out of the current part
 
-	lastBatchBytes int // the unpacked size of the batch that was read last
+	lastBatchBytes int // what the batch that was read last adds to an answer, approximately
 }
 
 // Signal implements session.Stream.

@@ -96,7 +96,7 @@ func (f *fetching) readPart(t *topicstate.Topic, p *FetchPart, buf *session.Read
 	f.finished = f.finishedJobs(t, p)
 	f.passFinished(p)
 
-	f.Encoder.BeginPart(t.Spec.KafkaCompression)
+	f.Encoder.BeginPart(compressionType(&t.Spec))
 	p.From = f.Encoder.Len()
 
 	// The limit applies to the whole output, which includes the earlier parts.
@@ -223,7 +223,7 @@ func (f *fetching) read(p *FetchPart, buf *session.ReadBuffer, maxBytes int) (fi
 			return false, fail
 		}
 		size := len(f.batch.Raw)
-		fits, fail = f.encodeBatch(p, buf, maxBytes)
+		fits, fail = f.addBatch(p, buf, maxBytes)
 		f.countUnsent() // Concurrent fetches take their room from what this one leaves.
 		if !fits || fail != nil {
 			return false, fail

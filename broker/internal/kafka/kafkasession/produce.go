@@ -9,6 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/cluster/state/apply"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/cluster/state/producerstate"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
@@ -29,13 +30,22 @@ type ProduceBatch struct {
 	Adds        bool         // The batch also adds its partition to the transaction.
 
 	// Convert returns the records as plain blobs of at most BytesMax bytes together. It is called once the caller has
-	// the right to publish, and these bytes fit its budget. If they are too few, it may be called again with more.
-	Convert  func(limits batch.Limits, compacted bool) ([]protocol.PlainBatch, error)
+	// the right to publish, and these bytes fit its budget. If they are too few, it may be called again with more. Unless
+	// kept is nil, there is one blob, and kept is stored in its place.
+	Convert  func(ConvertOptions) (blobs []protocol.PlainBatch, kept []byte, err error)
 	BytesMax int             // at most Limits.ProduceBytes
 	Received int             // the size of the batch in the request
 	Request  *ProduceRequest // shared by all batches of the request
 
-	unpacked int // The bytes that Convert last returned, or BytesMax if it failed on a compressed batch.
+	unpacked int    // The bytes that Convert last returned, or BytesMax if it failed on a compressed batch.
+	kept     []byte // from the last Convert
+}
+
+// ConvertOptions are what the topic and the cluster require of converted records.
+type ConvertOptions struct {
+	Limits     batch.Limits
+	Compacted  bool // Every record needs a key.
+	KeepsCodec bool // A batch may be stored in its producer's codec.
 }
 
 // ProduceRequest is what the batches of one request share.
@@ -203,7 +213,10 @@ func (b *ProduceBatch) check(c *session.Caller, p *session.TopicPublish, right s
 		return cmd, fail
 	}
 
-	blobs, err := b.Convert(p.Limits())
+	options := ConvertOptions{KeepsCodec: c.Node.Replica.View().Has(feature.KafkaCodecs)}
+	options.Limits, options.Compacted = p.Limits()
+	blobs, kept, err := b.Convert(options)
+	b.kept = kept
 	b.unpacked = 0
 	if err != nil {
 		if b.Compress { // It is unknown how much was unpacked, so charge the maximum.
@@ -239,9 +252,12 @@ func (b *ProduceBatch) encode(c session.Compressors, cmd *producerstate.Publish,
 		count.bytes += len(part.Records)
 
 		compress := func() { part.Records, _ = c.Compress(part.Records) }
-		if b.Compress && i < len(cmd.Batches)-1 {
+		switch {
+		case b.kept != nil:
+			part.Records = b.kept
+		case b.Compress && i < len(cmd.Batches)-1:
 			compressing.Go(compress)
-		} else if b.Compress {
+		case b.Compress:
 			compress()
 		}
 	}

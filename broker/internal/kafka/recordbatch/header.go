@@ -9,6 +9,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/internal/guard"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/batch/kafkacodec"
 )
 
 // Positions in the header.
@@ -56,7 +57,7 @@ type Batch struct {
 	Sequence      int32
 	Transactional bool
 
-	compression uint16
+	compression kafkacodec.Codec
 	count       int
 	baseTimeMs  int64
 	records     []byte
@@ -86,7 +87,7 @@ func parse(raw []byte) (Batch, error) {
 
 	attributes := be.Uint16(raw[attributesAt:])
 	b := Batch{Producer: int64(be.Uint64(raw[producerAt:])), Epoch: int16(be.Uint16(raw[epochAt:])),
-		Sequence: int32(be.Uint32(raw[sequenceAt:])), compression: attributes & compressionBits,
+		Sequence: int32(be.Uint32(raw[sequenceAt:])), compression: kafkacodec.Codec(attributes & compressionBits),
 		count: int(int32(be.Uint32(raw[countAt:]))), baseTimeMs: int64(be.Uint64(raw[baseTimeAt:])),
 		records: raw[headerBytes:], Transactional: attributes&transactionalBit != 0}
 

@@ -9,10 +9,17 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
+
+	"github.com/waxwing-mq/waxwing/protocol/batch/kafkacodec"
 )
 
 // codecs has the compressions by their names in compression.type.
-var codecs = map[string]uint16{"gzip": codecGzip, "snappy": codecSnappy, "lz4": codecLZ4, "zstd": codecZstd}
+var codecs = map[string]kafkacodec.Codec{
+	"gzip":   kafkacodec.Gzip,
+	"snappy": kafkacodec.Snappy,
+	"lz4":    kafkacodec.LZ4,
+	"zstd":   kafkacodec.Zstd,
+}
 
 // A batch is compressed only if its records have packedBytesMin, and then takes no more records after packedBytesMax.
 const (
@@ -31,7 +38,7 @@ type packer struct {
 var packers = sync.Pool{New: func() any { return new(packer) }}
 
 // packInPlace overwrites plain with its compressed form and returns that, or nil if it would be no smaller.
-func packInPlace(codec uint16, plain []byte) []byte {
+func packInPlace(codec kafkacodec.Codec, plain []byte) []byte {
 	p := packers.Get().(*packer)
 	defer packers.Put(p)
 	p.out.Reset()
@@ -41,9 +48,9 @@ func packInPlace(codec uint16, plain []byte) []byte {
 	return nil
 }
 
-func (p *packer) pack(codec uint16, plain []byte) (_ []byte, err error) {
+func (p *packer) pack(codec kafkacodec.Codec, plain []byte) (_ []byte, err error) {
 	// Clients accept one bare block as well as the framing of snappy-java.
-	if codec == codecSnappy {
+	if codec == kafkacodec.Snappy {
 		p.out.Grow(s2.MaxEncodedLen(len(plain)))
 		return s2.EncodeSnappy(p.out.AvailableBuffer(), plain), nil
 	}
@@ -59,15 +66,15 @@ func (p *packer) pack(codec uint16, plain []byte) (_ []byte, err error) {
 }
 
 // begin returns an encoder that writes to p.out.
-func (p *packer) begin(codec uint16, size int) (_ io.WriteCloser, err error) {
+func (p *packer) begin(codec kafkacodec.Codec, size int) (_ io.WriteCloser, err error) {
 	switch codec {
-	case codecGzip:
+	case kafkacodec.Gzip:
 		if p.gzip == nil {
 			p.gzip, _ = gzip.NewWriterLevel(nil, gzip.BestSpeed) // only an invalid level is an error
 		}
 		p.gzip.Reset(&p.out)
 		return p.gzip, nil
-	case codecLZ4:
+	case kafkacodec.LZ4:
 		if p.lz4 == nil {
 			p.lz4 = lz4.NewWriter(nil)
 		}

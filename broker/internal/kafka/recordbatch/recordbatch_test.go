@@ -79,9 +79,14 @@ func convert(t *testing.T, c *recordbatch.Converter, raw []byte) (all []byte, _ 
 		return nil, err
 	}
 
-	blobs, err := c.Convert(&b, new(batch.DefaultLimits()), most)
+	c.KeepsCodec = true
+	blobs, kept, err := c.Convert(&b, new(batch.DefaultLimits()), most)
 	for _, blob := range blobs {
 		all = append(all, blob.Records...)
+	}
+
+	if unpacked, err := batch.Unpack(kept); kept != nil && !bytes.Equal(unpacked, all) {
+		t.Errorf("the kept blob has other records than were checked: %v", err)
 	}
 
 	if len(all) > b.ConvertedBytes(most) {

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/batch/kafkacodec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -23,10 +24,11 @@ type Writer struct {
 	Version     int16 // the version of the Fetch request
 	LeaderEpoch int32 // written into every batch
 
-	out    []byte
-	pooled *[]byte
-	codec  uint16 // the compression for the current partition
-	open   openBatch
+	out        []byte
+	pooled     *[]byte
+	codec      kafkacodec.Codec // the compression for the current partition
+	asProduced bool             // Its topic has compression.type=producer.
+	open       openBatch
 }
 
 // openBatch is the batch whose header is not written yet.
@@ -37,12 +39,13 @@ type openBatch struct {
 	baseMs, maxMs     int64
 	appendTime        bool
 	control           bool
-	publisher, origin string // of the first record
+	stored            kafkacodec.Codec // unless None, the records were added compressed, and no more can join
+	publisher, origin string           // of the first record
 }
 
 // accepts reports whether a record can join the batch. Some clients read both deltas as 32 bits.
 func (b *openBatch) accepts(at topic.Offset, ms int64, appendTime bool) bool {
-	if b.count == 0 || at-b.base >= math.MaxInt32 || appendTime != b.appendTime {
+	if b.count == 0 || b.stored != kafkacodec.None || at-b.base >= math.MaxInt32 || appendTime != b.appendTime {
 		return false
 	}
 
@@ -70,12 +73,38 @@ func originOf(m *batch.Meta) string {
 // zstdVersion is the version of Fetch from which clients know zstd (KIP-110).
 const zstdVersion = 10
 
-// BeginPart begins the batches of one partition. They are compressed if compression names a codec, and that pays off.
+// BeginPart begins the batches of one partition. compression is the compression.type of its topic. If that names a
+// codec, the records of Add are compressed where it pays off.
 func (w *Writer) BeginPart(compression string) {
+	w.asProduced = compression == "producer"
 	w.codec = codecs[compression]
-	if w.codec == codecZstd && w.Version < zstdVersion {
-		w.codec = codecNone
+	if !w.clientKnows(w.codec) {
+		w.codec = kafkacodec.None
 	}
+}
+
+func (w *Writer) clientKnows(codec kafkacodec.Codec) bool {
+	return codec != kafkacodec.Zstd || w.Version >= zstdVersion
+}
+
+// StoredSize returns how many bytes AddStored would append for a batch, or 0 if its records must be converted.
+func (w *Writer) StoredSize(b *batch.Batch) int {
+	records, ok := batch.ParseKafka(b.Records)
+	if !ok || w.Publisher || b.Removed != "" || !w.clientKnows(records.Codec) {
+		return 0
+	}
+	if !w.asProduced && records.Codec != w.codec {
+		return 0
+	}
+	return headerBytes + len(records.Compressed)
+}
+
+// AddStored appends all records of a batch, compressed as they are stored. StoredSize must have allowed it.
+func (w *Writer) AddStored(b *batch.Batch) {
+	records, _ := batch.ParseKafka(b.Records)
+	w.begin(openBatch{count: int(b.Count), base: b.BaseOffset, last: b.End() - 1, baseMs: records.BaseTimeMs,
+		maxMs: b.MaxTimestamp(), appendTime: b.Flags&batch.HasEventTime == 0, stored: records.Codec})
+	w.out = append(w.out, records.Compressed...)
 }
 
 // Add appends a record and returns true, unless the output would then exceed maxBytes. The records of a partition must
@@ -83,7 +112,7 @@ func (w *Writer) BeginPart(compression string) {
 func (w *Writer) Add(at topic.Offset, m *batch.Meta, r *batch.Record, maxBytes int) bool {
 	ms, appendTime := m.Timestamp(r)
 	var timeDelta, offsetDelta int64
-	joins := w.open.accepts(at, ms, appendTime) && (w.codec == codecNone || w.packsWith(m))
+	joins := w.open.accepts(at, ms, appendTime) && (w.codec == kafkacodec.None || w.packsWith(m))
 	if joins {
 		timeDelta = ms - w.open.baseMs
 		offsetDelta = int64(at - w.open.base)
@@ -196,11 +225,12 @@ func (w *Writer) begin(b openBatch) {
 
 // finish compresses the open batch if that pays off, and writes its header.
 func (w *Writer) finish() {
-	b, attributes := w.open, uint16(0)
-	if records := w.out[b.start+headerBytes:]; w.codec != codecNone && len(records) >= packedBytesMin {
+	b, attributes := w.open, uint16(w.open.stored)
+	records := w.out[b.start+headerBytes:]
+	if b.stored == kafkacodec.None && w.codec != kafkacodec.None && len(records) >= packedBytesMin {
 		if packed := packInPlace(w.codec, records); packed != nil {
 			w.out = w.out[:b.start+headerBytes+len(packed)]
-			attributes = w.codec
+			attributes = uint16(w.codec)
 		}
 	}
 

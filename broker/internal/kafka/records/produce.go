@@ -161,23 +161,24 @@ func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceRespons
 	// publish learns what is wrong with its batch, and a waiting batch holds no converter, which is large.
 	var converter *recordbatch.Converter
 	var refusal error // more precise than the error that the callback below gets
-	b.Convert = func(limits batch.Limits, compacted bool) ([]protocol.PlainBatch, error) {
+	b.Convert = func(options kafkasession.ConvertOptions) ([]protocol.PlainBatch, []byte, error) {
 		refusal = err
 		answer.ErrorRecords = nil // Convert may be called again.
 		if err != nil {
-			return nil, apierror.Invalid("%v", err)
+			return nil, nil, apierror.Invalid("%v", err)
 		}
 		if converter == nil {
 			converter = converters.Get().(*recordbatch.Converter)
 		}
 
-		converter.NeedsKeys = compacted
+		converter.NeedsKeys = options.Compacted
+		converter.KeepsCodec = options.KeepsCodec
 		converter.OthersMax = othersNamedMax - p.othersNamed
-		blobs, err := converter.Convert(&parsed, &limits, b.BytesMax)
+		blobs, kept, err := converter.Convert(&parsed, &options.Limits, b.BytesMax)
 		if e, ok := errors.AsType[*recordbatch.RecordError](err); ok {
 			refusal = refuseRecord(e, parsed.Count(), answer)
 		}
-		return blobs, err
+		return blobs, kept, err
 	}
 
 	kafkasession.Produce(p.caller, &b, func(r kafkasession.Produced) {

@@ -1,4 +1,4 @@
-package recordbatch
+package kafkacodec
 
 import (
 	"encoding/binary"
@@ -28,19 +28,19 @@ var errLZ4Format = errors.New("LZ4 must have the standard frame format, without 
 // appendLZ4 decompresses LZ4 frames into dst, and needs no other memory. It avoids lz4.Reader, because a sender could
 // make that use 16 MiB, and 64 times its input as stack.
 func appendLZ4(dst, packed []byte) (_ []byte, err error) {
-	in := reader{rest: packed}
-	for len(in.rest) > 0 && err == nil {
+	in := Reader{Rest: packed}
+	for len(in.Rest) > 0 && err == nil {
 		dst, err = appendLZ4Frame(dst, &in)
-		if in.failed {
+		if in.Failed {
 			return nil, io.ErrUnexpectedEOF
 		}
 	}
 	return dst, err
 }
 
-func appendLZ4Frame(dst []byte, in *reader) (_ []byte, err error) {
+func appendLZ4Frame(dst []byte, in *Reader) (_ []byte, err error) {
 	head := in.take(7)
-	if in.failed || string(head[:4]) != lz4Magic || head[4]&lz4FixedBits != lz4Version {
+	if in.Failed || string(head[:4]) != lz4Magic || head[4]&lz4FixedBits != lz4Version {
 		return nil, errLZ4Format
 	}
 
@@ -66,9 +66,9 @@ func appendLZ4Frame(dst []byte, in *reader) (_ []byte, err error) {
 	return dst, nil
 }
 
-func lz4Length(in *reader) int64 {
+func lz4Length(in *Reader) int64 {
 	b := in.take(4)
-	if in.failed {
+	if in.Failed {
 		return 0
 	}
 	return int64(binary.LittleEndian.Uint32(b))
@@ -79,7 +79,7 @@ func appendLZ4Block(dst, block []byte, plain bool, blockMax int) ([]byte, error)
 	room := dst[len(dst):cap(dst)]
 	switch {
 	case len(block) >= len(room):
-		return nil, errTooLarge
+		return nil, ErrTooLarge
 	case plain:
 		return append(dst, block...), nil
 	}
@@ -88,7 +88,7 @@ func appendLZ4Block(dst, block []byte, plain bool, blockMax int) ([]byte, error)
 
 	// The library has one error for a corrupt block and for too little room. Assume the latter while it is possible.
 	if err != nil && len(room) < blockMax {
-		return nil, errTooLarge
+		return nil, ErrTooLarge
 	}
 	return dst[:len(dst)+n], err
 }
