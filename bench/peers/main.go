@@ -5,6 +5,7 @@
 //	go run . -rounds 5
 //	go run . -overview -plot peers.svg                  # long runs beside Kafka and NATS; see overview.go
 //	go run . -cost                                      # the nodes' CPU for a single job; see cost.go
+//	go run . -sequential                                # handshakes and single records beside NATS; see sequential.go
 //	go run . -languages python,node -records 100000    # the libraries of Waxwing and NATS; see library.go
 //	../../.ci/rabbitmq go run . -languages celery       # Celery on Waxwing and on RabbitMQ
 //
@@ -66,6 +67,7 @@ type settings struct {
 	scratch    string
 	binary     string
 	cost       bool
+	sequential bool
 
 	overview  bool
 	workloads string
@@ -84,6 +86,9 @@ const celeryFlags = "languages rounds slow size scratch waxwing"
 
 // costFlags are the flags that may be combined with -cost.
 const costFlags = "cost rounds slow size scratch waxwing"
+
+// sequentialFlags are the flags that may be combined with -sequential.
+const sequentialFlags = "sequential rounds steady size scratch waxwing"
 
 // overviewOwnFlags need -overview, and overviewFlags are all that may be combined with it.
 const (
@@ -118,6 +123,7 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 	f.StringVar(&s.scratch, "scratch", os.TempDir(), "folder for the data of all servers; its disk is measured")
 	f.StringVar(&s.binary, "waxwing", "", "waxwing binary; \"\" = built from this checkout")
 	f.BoolVar(&s.cost, "cost", false, "in place of -systems and -jobs: the CPU that the nodes need for a single job")
+	f.BoolVar(&s.sequential, "sequential", false, "in place of -systems and -jobs: handshakes and single records")
 
 	s.duration = 30 * time.Second
 	f.BoolVar(&s.overview, "overview", false, "in place of -jobs: one table of long runs on "+overviewSystems)
@@ -155,6 +161,9 @@ func (s *settings) checkFlag(name string) error {
 	case s.cost:
 		mode = "-cost"
 		allowed = costFlags
+	case s.sequential:
+		mode = "-sequential"
+		allowed = sequentialFlags
 	case strings.Contains(s.languages, "celery"):
 		allowed = celeryFlags
 	case slices.Contains(strings.Fields(overviewOwnFlags), name):
@@ -247,6 +256,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) (err erro
 	}
 	if s.cost {
 		return s.compareCosts(ctx, dir, stdout, stderr)
+	}
+	if s.sequential {
+		return s.compareSequential(ctx, dir, stdout, stderr)
 	}
 	if s.languages != "" {
 		return s.compareLibraries(ctx, dir, stdout, stderr)

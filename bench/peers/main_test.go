@@ -78,6 +78,20 @@ func TestCostHasARowForEachSetup(t *testing.T) {
 	}
 }
 
+func TestSequentialHasARowForEachJob(t *testing.T) {
+	var stdout, stderr bytes.Buffer
+	args := []string{"-sequential", "-rounds", "1", "-steady", "50ms", "-scratch", t.TempDir()}
+	if err := run(t.Context(), args, &stdout, &stderr); err != nil {
+		t.Fatalf("%v\n%s", err, &stderr)
+	}
+
+	for _, j := range sequentialJobs {
+		if !strings.Contains(stdout.String(), "\n"+j.name+"  ") {
+			t.Errorf("no row %q in\n%s", j.name, &stdout)
+		}
+	}
+}
+
 // TestThreeNodes also has the fast batches of NATS, and two rounds.
 func TestThreeNodes(t *testing.T) {
 	systems, jobs := []string{"waxwing-3", "nats-3-fast"}, []job{allJobs[0], allJobs[6]}
