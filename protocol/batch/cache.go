@@ -7,14 +7,14 @@ import (
 
 // Limits of an UnpackCache. The newest batch stays, whatever its size.
 const (
-	cacheBytes   = 16 << 20
+	cacheBytes   = 64 << 20
 	cacheBatches = 1024
 )
 
 // UnpackCache keeps the batches that were unpacked last. Members of a consumer group often take one batch in many small
 // leases. The zero value is ready, and safe for concurrent use.
 type UnpackCache struct {
-	BytesMax int // unless 0, it lowers the limit of 16 MiB. Set it before the first use.
+	BytesMax int // unless 0, it lowers the limit of 64 MiB. Set it before the first use.
 
 	mu sync.Mutex
 	// Guarded by mu.

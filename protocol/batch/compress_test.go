@@ -127,7 +127,7 @@ func TestCompressedExpiry(t *testing.T) {
 }
 
 func TestUnpackCache(t *testing.T) {
-	var cache batch.UnpackCache
+	cache := batch.UnpackCache{BytesMax: 16 << 20}
 	blob := compress(t, blobOf(batch.Record{Body: make([]byte, 1<<20)}))
 	unpack := func(id topic.PartitionID) *byte {
 		var b batch.Batch

@@ -112,7 +112,7 @@ var (
 func scanCompressed(blob []byte, lim *Limits) (Info, error) {
 	// Kafka's consumers get such a blob unchecked, so only the Kafka port may create one.
 	if IsKafka(blob) {
-		return Info{}, badCompression("codec %d is reserved for the broker; use %d (zstd)", codecKafka, codecZstd)
+		return Info{}, badCompression("only a broker may use codec %d; use zstd, or upgrade the CLI", codecKafka)
 	}
 
 	scanSlots <- struct{}{}

@@ -113,6 +113,19 @@ func TestConsumerGetsTheProducersBatches(t *testing.T) {
 	})
 }
 
+func TestFetchIsBoundedAfterDecompression(t *testing.T) {
+	withScene(t, brokertest.Options{}, func(t *testing.T, s *scene) {
+		for range 20 {
+			produce(s.kafka, "t", zstdBatch(values(10, 100_000)...))
+		}
+
+		p := fetch(t, s.kafka, "t", 0)
+		if plain := len(p.records) * 100_000; plain == 0 || plain > 16<<20 || len(p.RecordBatches) > plain/10 {
+			t.Errorf("a response of %d bytes decompresses to %d", len(p.RecordBatches), plain)
+		}
+	})
+}
+
 func TestPublisherHeaderIsAddedToACompressedBatch(t *testing.T) {
 	o := brokertest.Options{Change: func(o *node.Options) { o.Kafka.PublisherHeader = true }}
 	withScene(t, o, func(t *testing.T, s *scene) {

@@ -427,7 +427,7 @@ func (c *consumer) send(part *topicstate.Partition, b *batch.Batch, blob []byte,
 	flush := func() {
 		// Only a run of every record may be the stored blob. A member must not see the records that it was not leased.
 		if run.Count == b.Count && c.caller.ReadsZstdRuns {
-			run.Records = blob
+			run.Records = c.caller.Node.nativeBlob(blob, b.Records)
 		}
 		if run.Count > 0 {
 			c.emit(&run)

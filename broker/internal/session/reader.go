@@ -131,7 +131,8 @@ func (r *Reader) read(id topic.PartitionID, from topic.Offset, maxBytes int, dst
 	r.scanned = scanned
 	r.nowMs = n.Replica.LogTimeMs()
 
-	if r.caller.ReadsZstd || r.caller.ReadsZstdRuns {
+	// A subscription passes blobs on unread. A group member gets one only through consumer.send.
+	if r.verb == policy.Subscribe && (r.caller.ReadsZstd || r.caller.ReadsZstdRuns) {
 		out, next, err = r.transcode(out, len(dst), next, maxBytes)
 		if err != nil {
 			return nil, from, fmt.Errorf("%w: %w", storage.ErrCorrupt, err)

@@ -49,3 +49,13 @@ func (r *Reader) transcode(buf []byte, start int, next topic.Offset, maxBytes in
 
 	return buf, next, nil
 }
+
+// nativeBlob returns a stored blob, or its plain records compressed with zstd if it has batch.KafkaRecords.
+func (n *Node) nativeBlob(stored, plain []byte) []byte {
+	if !batch.IsKafka(stored) {
+		return stored
+	}
+
+	blob, _ := n.Compressors.Compress(bytes.Clone(plain)) // Other readers may share plain.
+	return blob
+}

@@ -20,11 +20,12 @@ import (
 
 // Limits of a Fetch.
 const (
-	fetchBytesMax     = 4 << 20   // the size of the answer, unless its only record is larger
-	fetchBytesLarge   = 512 << 10 // the size from which an answer may end a batch before its limit
-	fetchScanBytesMax = 32 << 20  // the bytes that one attempt looks at, including records that it leaves out
-	fetchWaitMax      = time.Minute
-	fetchPause        = 50 * time.Millisecond // the least time between attempts that have found too few bytes
+	fetchBytesMax      = 4 << 20   // the size of the answer, unless its only record is larger
+	fetchPlainBytesMax = 16 << 20  // what the compressed batches of an answer may take in the client's memory
+	fetchBytesLarge    = 512 << 10 // the size from which an answer may end a batch before its limit
+	fetchScanBytesMax  = 32 << 20  // the bytes that one attempt looks at, including records that it leaves out
+	fetchWaitMax       = time.Minute
+	fetchPause         = 50 * time.Millisecond // the least time between attempts that have found too few bytes
 )
 
 // Fetch reads from given offsets once, for a client that keeps its own positions. It has the rights and the memory

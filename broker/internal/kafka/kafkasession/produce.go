@@ -37,6 +37,9 @@ type ProduceBatch struct {
 	Received int             // the size of the batch in the request
 	Request  *ProduceRequest // shared by all batches of the request
 
+	// Repack compresses a blob in place with the producer's codec, or returns nil. It is called concurrently.
+	Repack func(blob []byte) []byte
+
 	unpacked int    // The bytes that Convert last returned, or BytesMax if it failed on a compressed batch.
 	kept     []byte // from the last Convert
 }
@@ -166,7 +169,7 @@ func (b *ProduceBatch) propose(c *session.Caller, right session.Right, done func
 	}
 
 	// Now the size is known. Free the unused part of the reservation at once, and the rest with the answer.
-	encoded, count := b.encode(n.Compressors, &cmd, overhead)
+	encoded, count := b.encode(n, &cmd, overhead)
 	p.Release(b.BytesMax - count.bytes)
 
 	// Kafka's programs rely on a node that they have left storing nothing more, so the batch has the connection's fence.
@@ -213,7 +216,7 @@ func (b *ProduceBatch) check(c *session.Caller, p *session.TopicPublish, right s
 		return cmd, fail
 	}
 
-	options := ConvertOptions{KeepsCodec: c.Node.Replica.View().Has(feature.KafkaCodecs)}
+	options := ConvertOptions{KeepsCodec: keepsCodecs(c.Node)}
 	options.Limits, options.Compacted = p.Limits()
 	blobs, kept, err := b.Convert(options)
 	b.kept = kept
@@ -241,8 +244,7 @@ func (b *ProduceBatch) check(c *session.Caller, p *session.TopicPublish, right s
 type recordCount struct{ records, bytes int }
 
 // encode returns the encoded command, and the size of its plain records.
-func (b *ProduceBatch) encode(c session.Compressors, cmd *producerstate.Publish, overhead int) (_ []byte,
-	count recordCount) {
+func (b *ProduceBatch) encode(n *session.Node, cmd *producerstate.Publish, overhead int) (_ []byte, count recordCount) {
 	// Compression is most of the work of a connection, so it is spread over the cores. This goroutine takes the last blob
 	// itself, so a single blob needs no other goroutine.
 	var compressing sync.WaitGroup
@@ -251,7 +253,7 @@ func (b *ProduceBatch) encode(c session.Compressors, cmd *producerstate.Publish,
 		count.records += int(part.Info.Count)
 		count.bytes += len(part.Records)
 
-		compress := func() { part.Records, _ = c.Compress(part.Records) }
+		compress := func() { part.Records = b.compress(n, part.Records) }
 		switch {
 		case b.kept != nil:
 			part.Records = b.kept
@@ -275,3 +277,17 @@ func (b *ProduceBatch) encode(c session.Compressors, cmd *producerstate.Publish,
 	}
 	return state.AppendProduce(make([]byte, 0, size), &whole), count
 }
+
+// compress overwrites a converted blob with its stored form. That has the producer's codec where it can.
+func (b *ProduceBatch) compress(n *session.Node, blob []byte) []byte {
+	if keepsCodecs(n) {
+		if stored := b.Repack(blob); stored != nil {
+			return stored
+		}
+	}
+
+	stored, _ := n.Compressors.Compress(blob)
+	return stored
+}
+
+func keepsCodecs(n *session.Node) bool { return n.Replica.View().Has(feature.KafkaCodecs) }

@@ -7,6 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/apierror"
 	"github.com/waxwing-mq/waxwing/broker/internal/session"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
@@ -36,15 +37,16 @@ func (f *fetching) addBatch(p *FetchPart, buf *session.ReadBuffer, maxBytes int)
 		return f.encodeBatch(p, buf, maxBytes)
 	}
 
+	unpacked := batch.UnpackedLen(b.Records)
 	f.lastBatchBytes = size
-	f.full = size > room
+	f.full = f.cost.records > 0 && unpacked > min(room, fetchPlainBytesMax-f.plainBytes)
 	if f.full || f.Encoder.Len()+size > maxBytes {
 		return false, nil
 	}
 
 	f.Encoder.AddStored(b)
 	p.next = b.End()
-	f.plainBytes += size
+	f.plainBytes += unpacked
 	f.cost.records += int(b.Count)
 	return true, nil
 }

@@ -20,7 +20,7 @@ type Converter struct {
 	NeedsKeys bool // Set for a compacted topic: a record without a key is an error.
 	OthersMax int  // the most entries in RecordError.Others
 
-	// KeepsCodec lets Convert return a batch in its producer's codec, too. Every node must know batch.KafkaRecords.
+	// KeepsCodec lets Convert return a batch as its producer compressed it, too. Every node must know batch.KafkaRecords.
 	KeepsCodec bool
 
 	decompressor kafkacodec.Decompressor
@@ -49,7 +49,7 @@ func (e *RecordError) Unwrap() error { return e.Err }
 // Convert returns the records of b as blobs of at most maxBytes in total. Each blob is within the limits, and is valid
 // until the next call. Convert drops PublisherHeader, so that a program may publish the records that it has fetched.
 //
-// Unless kept is nil, there is one blob, and kept is its compressed form, which consumers can get as it is.
+// Unless kept is nil, there is one blob, and kept has the same records as the producer compressed them.
 func (c *Converter) Convert(b *Batch, lim *batch.Limits, maxBytes int) (blobs []protocol.PlainBatch, kept []byte,
 	err error) {
 	err = guard.Decode(guard.KafkaBatch, func() error {
@@ -111,7 +111,7 @@ func (c *Converter) convert(b *Batch, lim *batch.Limits, maxBytes int) ([]protoc
 	}
 
 	c.sanitized = c.sanitized || in.Padded
-	if kept := c.keep(b, plain, lim); kept != nil {
+	if kept := c.keep(b, len(plain), lim); kept != nil {
 		c.blobs = append(c.blobs[:0], protocol.PlainBatch{Count: uint32(b.count), Records: c.out})
 		return c.blobs, kept, nil
 	}
@@ -157,29 +157,4 @@ func (c *Converter) readRecord(raw []byte, index int, b *Batch, lim *batch.Limit
 		return invalid("the topic is compacted, so every record needs a key")
 	}
 	return batch.Check(r, lim)
-}
-
-// keep returns the blob that stores a converted batch in its producer's codec, or nil if the batch must be stored as
-// converted. plain has its decompressed records, and may be overwritten.
-func (c *Converter) keep(b *Batch, plain []byte, lim *batch.Limits) []byte {
-	fitsOneBlob := len(c.out) <= lim.Bytes && b.count <= lim.Records
-	if !c.KeepsCodec || !b.Compressed() || c.sanitized || !fitsOneBlob || len(plain) > len(c.out) {
-		return nil
-	}
-
-	// Consumers get these bytes, so they must decode to the records that were checked.
-	records := batch.KafkaRecords{Codec: b.compression, BaseTimeMs: b.baseTimeMs, Compressed: b.records}
-	if !c.decompressor.Portable() {
-		records.Compressed = packInPlace(b.compression, plain)
-	}
-	if records.Compressed == nil {
-		return nil
-	}
-
-	blob, paysOff := records.Append(c.kept[:0], len(c.out))
-	c.kept = blob
-	if !paysOff {
-		return nil
-	}
-	return blob
 }

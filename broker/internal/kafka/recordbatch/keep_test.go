@@ -16,6 +16,7 @@ import (
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
 	"github.com/waxwing-mq/waxwing/protocol/batch"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 )
 
@@ -42,8 +43,8 @@ func encodeRecords(records []kmsg.Record) (plain []byte) {
 	return plain
 }
 
-// keep converts a batch, and returns the blob that stays in the producer's codec, or nil.
-func keep(t *testing.T, header kmsg.RecordBatch, limits batch.Limits) []byte {
+// store converts a batch, and returns what consumers then get. kept says that the producer's bytes were stored.
+func store(t *testing.T, header kmsg.RecordBatch, limits batch.Limits) (fetched []byte, kept bool) {
 	t.Helper()
 	b, err := recordbatch.Parse(recordbatchtest.Encode(header, nil))
 	if err != nil {
@@ -51,11 +52,31 @@ func keep(t *testing.T, header kmsg.RecordBatch, limits batch.Limits) []byte {
 	}
 
 	c := recordbatch.Converter{KeepsCodec: true}
-	_, kept, err := c.Convert(&b, &limits, 16<<20)
+	blobs, stored, err := c.Convert(&b, &limits, 16<<20)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return kept
+
+	var w recordbatch.Writer
+	next := topic.Offset(0)
+	for _, blob := range blobs {
+		plain, records := bytes.Clone(blob.Records), stored
+		if records == nil {
+			records = b.Repack(blob.Records)
+		}
+		if records == nil {
+			return nil, false
+		}
+		if unpacked, err := batch.Unpack(records); !bytes.Equal(unpacked, plain) {
+			t.Fatalf("native clients get other records than were checked: %v", err)
+		}
+
+		w.AddStored(&batch.Batch{Flags: batch.HasEventTime, BaseOffset: next, Count: blob.Count, Records: records})
+		next += topic.Offset(blob.Count)
+	}
+
+	w.EndPart(0, next, math.MaxInt)
+	return w.Bytes(), stored != nil
 }
 
 // TestConsumersGetOnlyPortableStreams lists compressed forms that the broker can read. Those that some client reads
@@ -81,6 +102,7 @@ func TestConsumersGetOnlyPortableStreams(t *testing.T) {
 		return w
 	})
 	const skippable = "\x50\x2a\x4d\x18\x00\x00\x00\x00"
+	skipThenZstd := func(b []byte) []byte { return append([]byte(skippable), zstdFrame(b)...) }
 
 	for _, c := range []struct {
 		name       string
@@ -97,35 +119,34 @@ func TestConsumersGetOnlyPortableStreams(t *testing.T) {
 		{"xerial", 2, 3000, xerial, false},
 		{"lz4", 3, 3000, compressions["lz4 with large blocks and all fields"].compress, false},
 		{"zstd", 4, 3000, zstdFrame, true},
-		{"large zstd with its size", 4, 20_000, sizedFrame, true},
-		{"large zstd without its size", 4, 20_000, zstdFrame, false},
+		{"large zstd with its size", 4, 14_000, sizedFrame, true},
+		{"very large zstd", 4, 20_000, sizedFrame, false},
+		{"large zstd without its size", 4, 14_000, zstdFrame, false},
 		{"two zstd frames", 4, 3000, inTwo(zstdFrame), false},
 		{"a skippable frame last", 4, 3000, func(b []byte) []byte { return append(zstdFrame(b), skippable...) }, false},
-		{"a skippable frame first", 4, 3000, func(b []byte) []byte { return append([]byte(skippable), zstdFrame(b)...) }, false},
+		{"a skippable frame first", 4, 3000, skipThenZstd, false},
 		{"a large zstd window", 4, 3000, zstdWindow(16 << 20), false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			records := orders(c.count)
 			sent := c.compress(encodeRecords(records))
-			blob := keep(t, kmsg.RecordBatch{Attributes: c.codec, FirstTimestamp: baseTimeMs, NumRecords: int32(c.count),
-				Records: sent}, batch.DefaultLimits())
+			fetched, kept := store(t, kmsg.RecordBatch{Attributes: c.codec, FirstTimestamp: baseTimeMs,
+				NumRecords: int32(c.count), Records: sent}, batch.DefaultLimits())
 
-			stored, ok := batch.ParseKafka(blob)
-			if !ok || int16(stored.Codec) != c.codec || bytes.Equal(stored.Compressed, sent) != c.asProduced {
-				t.Fatalf("kept %v in codec %d; as produced should be %v", ok, stored.Codec, c.asProduced)
+			var first kmsg.RecordBatch
+			if err := first.ReadFrom(fetched); err != nil || first.Attributes != c.codec {
+				t.Fatalf("a consumer gets the attributes %x: %v", first.Attributes, err)
 			}
-			if len(stored.Compressed) > len(sent)*3/2 {
-				t.Errorf("%d bytes became %d", len(sent), len(stored.Compressed))
+			if kept != c.asProduced || kept && !bytes.Equal(first.Records, sent) {
+				t.Errorf("kept is %v, want %v", kept, c.asProduced)
+			}
+			if len(fetched) > len(sent)*3/2 {
+				t.Errorf("%d bytes became %d", len(sent), len(fetched))
 			}
 
-			var w recordbatch.Writer
-			defer w.Reset()
-			w.AddStored(&batch.Batch{Flags: batch.HasEventTime, BaseOffset: 10, Count: uint32(c.count), Records: blob})
-			w.EndPart(10, 10, math.MaxInt)
-
-			got, _ := recordbatchtest.Decode(t, w.Bytes())
+			got, _ := recordbatchtest.Decode(t, fetched)
 			same := slices.EqualFunc(got, records, func(got recordbatchtest.Record, want kmsg.Record) bool {
-				return got.Offset == 10+int64(want.OffsetDelta) && got.TimeMs == baseTimeMs+want.TimestampDelta64 &&
+				return got.Offset == int64(want.OffsetDelta) && got.TimeMs == baseTimeMs+want.TimestampDelta64 &&
 					bytes.Equal(got.Key, want.Key) && bytes.Equal(got.Value, want.Value)
 			})
 			if !same {
@@ -173,10 +194,17 @@ func TestSanitizedBatchIsNotKept(t *testing.T) {
 			plain = append(encodeRecords(in.records[:count-1]), in.rawLast...)
 		}
 
-		blob := keep(t, kmsg.RecordBatch{Attributes: 4, FirstTimestamp: in.baseMs, NumRecords: count,
+		fetched, kept := store(t, kmsg.RecordBatch{Attributes: 4, FirstTimestamp: in.baseMs, NumRecords: count,
 			Records: compressions["zstd"].compress(plain)}, in.limits)
-		if isKept := blob != nil; isKept != strings.HasPrefix(name, "control") {
-			t.Errorf("%s: kept is %v", name, isKept)
+		if kept != strings.HasPrefix(name, "control") {
+			t.Errorf("%s: kept is %v", name, kept)
+		}
+
+		got, _ := recordbatchtest.Decode(t, fetched)
+		for i, r := range got {
+			if r.Offset != int64(i) || len(r.Headers) > 0 {
+				t.Errorf("%s: record %d is fetched as %+v", name, i, r)
+			}
 		}
 	}
 }

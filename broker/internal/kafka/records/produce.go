@@ -129,7 +129,7 @@ func checkProduce(q *kmsg.ProduceRequest) error {
 func (p *producing) propose(name string, raw []byte, answer *kmsg.ProduceResponseTopicPartition) {
 	parsed, err := recordbatch.Parse(raw)
 	b := kafkasession.ProduceBatch{Topic: name, Partition: uint32(answer.Partition), Compress: parsed.Compressed(),
-		Received: len(raw), Request: &p.shared}
+		Received: len(raw), Request: &p.shared, Repack: parsed.Repack}
 	var at batchPosition
 	if parsed.Transactional && err == nil {
 		b.Adds = p.version >= 12 // With KIP-890, a batch adds its partition to the transaction.
