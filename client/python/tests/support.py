@@ -102,6 +102,9 @@ def deny(broker: Broker, verb: str, topic: str) -> None:
 @contextmanager
 def full_quota(broker: Broker, topic: str) -> Iterator[None]:
     """Gives a topic a storage quota of 1 KiB, which it must have filled already."""
+    with broker.client() as client:
+        assert client.describe_topic(topic).bytes > 1024, "the topic would not fill the quota"
+
     policy = broker.dir / "dev/policy.yaml"
     limiting = broker.dir / "limiting.yaml"
     limiting.write_text(policy.read_text() + f"\nquotas:\n  - {{topics: {topic}, storage: 1KiB}}\n")

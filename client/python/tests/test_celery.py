@@ -29,6 +29,7 @@ from waxwing_mq import Client, ConfigError, DeniedError, NotFoundError, Rejected
 from waxwing_mq.testing import Broker
 
 POOLS = ["prefork", "threads"]
+BALLAST = os.urandom(4000).hex()  # Random, because a storage quota counts bytes after compression.
 
 
 class Site:
@@ -412,7 +413,7 @@ def test_a_late_task_whose_time_ends_in_a_send_runs_again(
     """The worker has not lost its connection when the time limit ends."""
     with Broker() as broker, broker.as_default(), closing(Proxy(broker.nodes[0]["client"])) as proxy:
         tasks = site.app.tasks
-        site.send("note", "ballast" * 1000, queue="media")
+        site.send("note", BALLAST, queue="media")
         first = tasks["hold_late"].s("first").set(**{limit: 4})
         chain = first | tasks["note"].si("last").set(queue="media")
         through(site, proxy, timeout=30)
@@ -444,7 +445,7 @@ def test_a_task_that_is_given_back_fails_no_chord_and_calls_no_errback(
 ) -> None:
     with Broker() as broker, broker.as_default(), broker.client() as client:
         tasks = site.app.tasks
-        site.send("note", "ballast" * 1000, queue="media")
+        site.send("note", BALLAST, queue="media")
         site.worker(pool, "--queues", "celery")
 
         member = tasks[task].si("member").set(**{limit: 4}).on_error(tasks["note"].si("errback"))
@@ -473,7 +474,7 @@ def test_a_spawned_child_waits_in_a_send_and_its_task_runs_again(site: Site, mon
         monkeypatch.setenv("TMPDIR", str(temporary))
 
         site.configure(worker_pool_start_method="spawn", worker_proc_alive_timeout=PATIENCE)
-        site.send("note", "ballast" * 1000, queue="media")
+        site.send("note", BALLAST, queue="media")
         worker = site.worker("prefork", "--queues", "celery", "--concurrency", "1")
 
         # The child imports the transport for its first send. That must not use up the time limit below.
@@ -492,7 +493,7 @@ def test_a_spawned_child_waits_in_a_send_and_its_task_runs_again(site: Site, mon
 def test_an_errback_that_cannot_be_sent_does_not_stop_the_worker(site: Site, task: str, arguments: list[str]) -> None:
     with Broker() as broker, broker.as_default(), broker.client() as client:
         site.configure(broker_transport_options={"timeout": 3600})
-        site.send("note", "ballast" * 1000, queue="media")
+        site.send("note", BALLAST, queue="media")
         site.worker("prefork", "--queues", "celery")
         errback = site.app.tasks["note"].si("errback").set(queue="media")
 
@@ -524,7 +525,7 @@ def test_an_errback_without_a_response_does_not_stop_time_limits(site: Site, pro
 
 def test_a_late_task_whose_time_always_ends_in_a_send_is_dead_in_the_end(site: Site) -> None:
     with Broker() as broker, broker.as_default(), broker.client() as client:
-        site.send("note", "ballast" * 1000, queue="media")
+        site.send("note", BALLAST, queue="media")
         site.worker("prefork", "--queues", "celery")
         result_of(site.send("add", 1, 1))
         client.alter_group(site.queue, backoff=[0])
@@ -575,7 +576,7 @@ def test_at_a_limit_a_late_task_returns_and_an_early_one_fails(site: Site, pool:
         result_of(site.send("add", 1, 1))
         client.alter_group(site.queue, max_deliver=1)
 
-        site.send("note", "ballast" * 1000, queue="media")
+        site.send("note", BALLAST, queue="media")
         with full_quota(broker, f"{site.name}.queue.media"):
             chain = (tasks["hold_late"].s("chain") | last).delay()
             site.send("forward_late", "retry")

@@ -20,7 +20,7 @@ from waxwing_mq.testing import Broker
 
 
 def test_values_come_back_as_they_were(waxwing: Client, name: str) -> None:
-    values = [None, b"", bytes(range(256)), b"x" * 3_000_000]
+    values = [None, b"", bytes(range(256)), b"x" * 3_000_000, random.randbytes(3_000_000)]
     happened = datetime(1969, 7, 20, tzinfo=UTC)
     for value in values:
         short = value and value[:300]
@@ -31,7 +31,7 @@ def test_values_come_back_as_they_were(waxwing: Client, name: str) -> None:
         short = value and value[:300]
         assert (message.body, message.key, message.event_time) == (value, short, happened)
         assert message.headers == [("a", short), ("a", "ü".encode()), ("", None)]
-    assert (plain.key, plain.headers, plain.event_time, plain.offset) == (None, [], None, 4)
+    assert (plain.key, plain.headers, plain.event_time, plain.offset) == (None, [], None, len(values))
     assert plain.publisher == waxwing.connect().identity
 
 

@@ -13,7 +13,7 @@ test("a client leaves a silent node within 10 s, however much it has sent", asyn
 
   proxy.stall();
   const sizes = [4 << 20, ...range(100).map(() => 32 << 10)];
-  const acks = Promise.all(sizes.map((n, i) => client.publish("frozen", Buffer.alloc(n), { idempotencyKey: `${i}` })));
+  const acks = Promise.all(sizes.map((n, i) => client.publish("frozen", randomBytes(n), { idempotencyKey: `${i}` })));
 
   // The client counts ticks of 250 ms, so these slow down with it on a loaded machine.
   let ticks = 0;
