@@ -177,6 +177,7 @@ func (r *restorer) chunkSpecs() []chunkSpec {
 		{kind: checkpoint.LastDays, read: m.certificates.ReadLastDay, optional: true},
 		{kind: checkpoint.Layout, read: m.segments.ReadLayout, optional: true},
 		{kind: checkpoint.Idempotency, read: r.producers.ReadIdempotencyKey, optional: true},
+		{kind: checkpoint.KeyPages, read: r.producers.ReadKeyPage, optional: true},
 		{kind: checkpoint.Kafka, read: r.members.ReadKafkaAddress, optional: true},
 		{kind: checkpoint.KafkaLeaders, read: r.members.ReadKafkaLeaders, optional: true, once: true},
 		{kind: checkpoint.KafkaGroups, read: r.groups.ReadKafkaItem, optional: true},

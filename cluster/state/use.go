@@ -23,7 +23,7 @@ import (
 //	credentials                   at most one for each scheduled record: Limits.Scheduled
 //	transactions, their ranges    transactional producers: Limits.Transactions, TransactionalIDs, TransactionBytes
 //	producers                     publishers: Limits.Producers, Windows, Batches; enforced by eviction
-//	keys                          publishers: Limits.IdempotentBatches
+//	keys                          publishers: Limits.IdempotentBatches, PackedIdempotentBatches
 //	tokens, renewals, origins     creators and users of tokens: Limits.Tokens, RenewalChains
 //	policy, revocations           only administrators: Limits.PolicyBytes, Revocations
 //	readmissions                  only administrators: readmissionsMax

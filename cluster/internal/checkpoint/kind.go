@@ -36,6 +36,7 @@ package checkpoint
 //	71 last days *    the time beyond which a renewal chain is not renewed, by the chain's ID
 //	19 layout *       [0] the number of merges; [2] the recent merges; [1] the sealed segments, the oldest first
 //	24 idempotency *  hash of the principal, key, digest, memo, time, offsets, any untraced digest; the oldest first
+//	90 key pages *    instead of kind 24 from cluster version 4: the same keys in pages (producerstate/keypage.go)
 //	26 kafka *        node id and Kafka address, by member number
 //	87 kafka leader * one item; from cluster version 4
 //	28 kafka group *  [0] a Kafka group, by name; after each, [1] its members, [2] its committed offsets, and [3] its
@@ -82,6 +83,7 @@ const (
 	RenewalChains Kind = 17
 	Layout        Kind = 19
 	Idempotency   Kind = 24
+	KeyPages      Kind = 90
 	Kafka         Kind = 26
 	KafkaLeaders  Kind = 87
 	KafkaGroups   Kind = 28

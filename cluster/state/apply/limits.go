@@ -1,6 +1,7 @@
 package apply
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 
@@ -45,6 +46,10 @@ type Limits struct {
 	// can have half of them.
 	IdempotentBatches int
 
+	// PackedIdempotentBatches replaces IdempotentBatches from cluster version 4. The default is IdempotentBatches if that
+	// is set, and otherwise 2,500,000.
+	PackedIdempotentBatches int
+
 	// Open transactions (default 100,000), and memory for their partitions and groups and for aborted ranges, in bytes
 	// (default 256 MiB). One principal can have half of each.
 	Transactions, TransactionBytes int
@@ -77,6 +82,7 @@ func (l Limits) WithDefaults() Limits {
 	fill(&l.PrincipalProducers, 10_000)
 	fill(&l.Windows, 250_000)
 	fill(&l.Batches, 4_000_000)
+	fill(&l.PackedIdempotentBatches, cmp.Or(l.IdempotentBatches, 2_500_000))
 	fill(&l.IdempotentBatches, 1_000_000)
 	fill(&l.PolicyBytes, 256<<10)
 	fill(&l.Revocations, 65_536)
@@ -116,6 +122,13 @@ func (l Limits) ForMemory(least uint64) Limits {
 	// each checkpoint larger.
 	const idsFull = 2 << 30
 	l.TransactionalIDs = max(1, int(uint64(l.TransactionalIDs)*min(least, idsFull)/idsFull))
+
+	// For the same reason, 1 GiB allows all idempotency keys. A smaller node needs a larger part of its memory just to
+	// run, so their number falls with the square of the memory.
+	const keysFull = 1 << 30
+	for range 2 {
+		l.PackedIdempotentBatches = max(1, int(uint64(l.PackedIdempotentBatches)*min(least, keysFull)/keysFull))
+	}
 	return l
 }
 

@@ -67,6 +67,9 @@ const (
 	// Interruptions makes a release mark its record as interrupted.
 	Interruptions Feature = 4
 
+	// PackedKeys stores idempotency keys in pages in the checkpoint, and raises their limit.
+	PackedKeys Feature = 4
+
 	// RecentLoss makes a cursor remember when it has lost records.
 	RecentLoss Feature = 4
 

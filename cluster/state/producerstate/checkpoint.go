@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/waxwing-mq/waxwing/cluster/internal/checkpoint"
+	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/cluster/state/field"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
@@ -21,14 +22,16 @@ const (
 type Checkpoint struct {
 	producers []checkpointProducer
 	windows   []checkpointWindow
-	keys      []*idempotencyKey
+	keys      keyQueue
+	packsKeys bool // see feature.PackedKeys
 }
 
 // Capture lists the producers, the least recently used first. The result shares their live windows.
 func (m *Machine) Capture() Checkpoint {
 	native, kafka := m.native, m.kafka
 	c := Checkpoint{producers: make([]checkpointProducer, 0, len(native.byKey)+len(kafka.byKey)),
-		windows: make([]checkpointWindow, 0, native.windows.Total()+kafka.windows.Total()), keys: m.keys.byAge}
+		windows: make([]checkpointWindow, 0, native.windows.Total()+kafka.windows.Total()), keys: m.keys.capture(),
+		packsKeys: m.parts.Has(feature.PackedKeys)}
 
 	for _, ps := range []*producers{native, kafka} {
 		for p := ps.root.oldest(ofAll); p != &ps.root; p = p.links[ofAll].newer {
@@ -119,8 +122,11 @@ func (w *window) appendItem(dst []byte, id topic.PartitionID) []byte {
 
 // WriteIdempotencyKeys writes the chunks of idempotency keys.
 func (c *Checkpoint) WriteIdempotencyKeys(w *checkpoint.Writer) {
-	checkpoint.AddAll(w, checkpoint.Idempotency, slices.Values(c.keys),
-		func(k *idempotencyKey) checkpoint.Item { return k.item })
+	if c.packsKeys {
+		checkpoint.AddAll(w, checkpoint.KeyPages, c.keys.repacked(), func(p *keyPage) checkpoint.Item { return p.item })
+		return
+	}
+	checkpoint.AddAll(w, checkpoint.Idempotency, c.keys.all(), func(k *idempotencyKey) checkpoint.Item { return k.item })
 }
 
 // Reader fills an empty machine from a checkpoint, one item at a time.
@@ -201,18 +207,44 @@ func (r *Reader) readWindow(c *codec.Cursor) error {
 
 // ReadIdempotencyKey reads an item of the chunk of idempotency keys.
 func (r *Reader) ReadIdempotencyKey(c *codec.Cursor) error {
-	k := new(idempotencyKey)
-	ks := r.m.keys
+	var k idempotencyKey
 	if !checkpoint.Read(c, k.item) {
 		return nil
 	}
+	if r.m.keys.find(k.id) != nil {
+		return checkpoint.Errorf("idempotency key %x appears twice", k.id.key)
+	}
+	return r.addKey(&k)
+}
 
-	n := len(ks.byAge)
-	inOrder := n == 0 || k.timeMs >= ks.byAge[n-1].timeMs
-	if ks.byID[k.id] != nil || len(k.offsets) == 0 || !inOrder {
-		return checkpoint.Errorf("idempotency key %x appears twice, has no batch or is out of order", k.id.key)
+// ReadKeyPage reads a page of idempotency keys. It does not search for duplicates, which would take most of a restart's
+// time. The set tolerates them.
+func (r *Reader) ReadKeyPage(c *codec.Cursor) error {
+	var page keyPage
+	if !checkpoint.Read(c, page.item) {
+		return nil
 	}
 
-	ks.add(k)
+	var k idempotencyKey
+	for data := page.data; len(data) > 0; {
+		rest, ok := page.readKey(data, &k)
+		if !ok {
+			return checkpoint.Errorf("a page of idempotency keys is malformed at byte %d", len(page.data)-len(data))
+		}
+		if err := r.addKey(&k); err != nil {
+			return err
+		}
+		data = rest
+	}
+	return nil
+}
+
+func (r *Reader) addKey(k *idempotencyKey) error {
+	keys := r.m.keys
+	if len(k.offsets) == 0 || k.timeMs < keys.newestMs {
+		return checkpoint.Errorf("idempotency key %x has no batch or is out of order", k.id.key)
+	}
+
+	keys.add(k)
 	return nil
 }

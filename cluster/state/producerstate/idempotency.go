@@ -9,17 +9,16 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/cluster/state/feature"
 	"github.com/waxwing-mq/waxwing/cluster/state/field"
-	"github.com/waxwing-mq/waxwing/cluster/state/timeline"
 	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // IdempotencyTTL is how long an idempotency key is remembered. Time in which the whole cluster was stopped does not
-// count.
+// count. No key is forgotten early: at the limit, new keys are refused instead.
 const IdempotencyTTL = 10 * time.Minute
 
-// idempotencyKey is what the machine remembers of a PlainPublish. It never changes.
+// idempotencyKey is what the machine remembers of a PlainPublish.
 type idempotencyKey struct {
 	id      idempotencyID
 	digest  [16]byte
@@ -38,36 +37,12 @@ type idempotencyID struct{ principal, key [16]byte }
 
 func (id *idempotencyID) owner() string { return string(id.principal[:]) }
 
-// idempotencyKeys is the set of remembered keys. No key is forgotten before IdempotencyTTL has passed. At the limit,
-// new keys are refused instead.
-type idempotencyKeys struct {
-	byID    map[idempotencyID]*idempotencyKey
-	byAge   []*idempotencyKey // the oldest first; checkpoints share it, so no element is overwritten
-	batches *apply.Counter
-}
-
-func newIdempotencyKeys() *idempotencyKeys {
-	return &idempotencyKeys{byID: map[idempotencyID]*idempotencyKey{}, batches: apply.NewCounter()}
-}
-
-func (ks *idempotencyKeys) add(k *idempotencyKey) {
-	ks.byID[k.id] = k
-	ks.byAge = append(ks.byAge, k)
-	ks.batches.Add(k.id.owner(), len(k.offsets))
-}
-
-// expire forgets the keys that are older than IdempotencyTTL.
-func (ks *idempotencyKeys) expire(v *timeline.Point) {
-	lastMs := v.ExpiryMs(v.TimeMs(), IdempotencyTTL+time.Millisecond)
-	for len(ks.byAge) > 0 && ks.byAge[0].timeMs <= lastMs {
-		k := ks.byAge[0]
-		delete(ks.byID, k.id)
-		ks.batches.Add(k.id.owner(), -len(k.offsets))
-		ks.byAge = ks.byAge[1:]
-		if len(ks.byAge) == 0 {
-			*ks = *newIdempotencyKeys() // A map never shrinks, so this frees its memory.
-		}
+// keysMax returns the limit for the batches with an idempotency key of all identities.
+func (m *Machine) keysMax() int {
+	if m.parts.Has(feature.PackedKeys) {
+		return m.limits.PackedIdempotentBatches
 	}
+	return m.limits.IdempotentBatches
 }
 
 // Deduplicate calls store and remembers its result under the command's idempotency key. If the key is known already, it
@@ -78,7 +53,7 @@ func (m *Machine) Deduplicate(c *PlainPublish, restorable bool, store func() app
 	id := idempotencyID{[16]byte(hash[:]), c.Key}
 	checksTopics := m.parts.Has(feature.NewerTopics)
 
-	if k := m.keys.byID[id]; k != nil {
+	if k := m.keys.find(id); k != nil {
 		r := k.repeat(c)
 		if r.Status == apply.StatusDuplicate && checksTopics && m.hasLostTopic(k, c, restorable) {
 			return apply.Result{Status: apply.StatusConflict,
@@ -88,7 +63,7 @@ func (m *Machine) Deduplicate(c *PlainPublish, restorable bool, store func() app
 		return r
 	}
 
-	all := m.limits.IdempotentBatches
+	all := m.keysMax()
 	if limit, _, ok := m.keys.batches.Allows(id.owner(), len(c.Publish.Batches), all, apply.IdentityLimit(all)); !ok {
 		return apply.LimitReached(apply.LimitIdempotencyKeys,
 			"at most %d batches with an idempotency key in %v, and %s has %d; try again "+
@@ -146,6 +121,7 @@ func (k *idempotencyKey) repeat(c *PlainPublish) apply.Result {
 	return r
 }
 
+// item is the form of a key in checkpoints before feature.PackedKeys.
 func (k *idempotencyKey) item(f *codec.Fields) {
 	f.Fixed(k.id.principal[:])
 	f.Fixed(k.id.key[:])

@@ -1,6 +1,8 @@
 package producerstate
 
 import (
+	"time"
+
 	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/cluster/state/importstate"
 	"github.com/waxwing-mq/waxwing/cluster/state/topicstate"
@@ -19,7 +21,7 @@ type Machine struct {
 
 	native *producers
 	kafka  *producers // see feature.KafkaProducers
-	keys   *idempotencyKeys
+	keys   *keySet
 
 	results []apply.BatchResult // preallocated results that newResults hands out
 }
@@ -29,7 +31,7 @@ type Machine struct {
 func New(parts *topicstate.Appender, imports *importstate.ImportView, limits *apply.Limits,
 	inheritedEnd func(topic.PartitionID) topic.Offset) *Machine {
 	m := &Machine{parts: parts, imports: imports, limits: limits, inheritedEnd: inheritedEnd,
-		native: newProducers(*limits), kafka: newProducers(*limits), keys: newIdempotencyKeys()}
+		native: newProducers(*limits), kafka: newProducers(*limits), keys: newKeySet()}
 	m.kafka.kafka = true
 	return m
 }
@@ -46,7 +48,7 @@ func (m *Machine) FollowLimits(windowsMax int) {
 func (m *Machine) Expire() {
 	m.native.expire(m.parts.TimeMs())
 	m.kafka.expire(m.parts.TimeMs())
-	m.keys.expire(&m.parts.Point)
+	m.keys.expire(m.parts.ExpiryMs(m.parts.TimeMs(), IdempotencyTTL+time.Millisecond))
 }
 
 // Postpone moves the last use of every producer forward.
@@ -67,6 +69,6 @@ func (m *Machine) DropWindowsOn(id topic.PartitionID) {
 
 // KeyUse returns the use of LimitIdempotencyKeys.
 func (m *Machine) KeyUse() apply.Use {
-	all := m.limits.IdempotentBatches
+	all := m.keysMax()
 	return m.keys.batches.Use(apply.LimitIdempotencyKeys, all, apply.IdentityLimit(all))
 }

@@ -14,7 +14,7 @@ type PublishAttempt struct {
 func (m *Machine) IsRepeat(a *PublishAttempt) bool {
 	if a.Key != [16]byte{} {
 		hash := sha256.Sum256([]byte(a.Principal))
-		return m.keys.byID[idempotencyID{[16]byte(hash[:]), a.Key}] != nil
+		return m.keys.find(idempotencyID{[16]byte(hash[:]), a.Key}) != nil
 	}
 
 	p := m.setOf(a.Producer).byKey[producerKey{a.Principal, a.Producer}]
