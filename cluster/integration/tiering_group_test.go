@@ -57,6 +57,86 @@ func TestTieringKeepsExpiredRecordsThatAGroupDeliversAgain(t *testing.T) {
 	}
 }
 
+func TestRetryingOneTieredRecordDownloadsOneBlock(t *testing.T) {
+	suite.Need(t, suite.Check)
+	const records, retried = 3_000, 1_500
+
+	for _, waitsAs := range []string{"retry", "parked"} {
+		t.Run(waitsAs, func(t *testing.T) {
+			withSite(t, brokertest.Options{}, 0, func(s *tierSite) {
+				ctx, cancel := context.WithTimeout(s.t.Context(), 5*time.Minute)
+				defer cancel()
+
+				s.create("jobs", client.TopicSpec{LocalAge: 8 * time.Second})
+				worker := s.join("workers", client.GroupSpec{Topics: []string{"jobs"}})
+				for from := 0; from < records; from += 5 {
+					s.publish("jobs", from, from+5, 1_000)
+				}
+
+				for range records {
+					job, err := worker.Next(ctx)
+					s.must(err)
+					switch {
+					case job.Offset != retried:
+						job.Ack()
+					case waitsAs == "retry":
+						job.NackWith(client.NackOptions{Delay: new(time.Hour)})
+					default:
+						s.must(job.Term(ctx, "bad"))
+					}
+				}
+
+				dead, err := client.Collect(s.native.Groups().DeadRecords(ctx, "workers"))
+				s.must(err)
+				s.awaitTiered("jobs")
+
+				before := s.bucket.bytes.Load()
+				if waitsAs == "retry" {
+					_, err = s.native.Groups().RetryAll(ctx, "workers")
+				} else {
+					_, err = s.native.Groups().Replay(ctx, "workers", dead...)
+				}
+				s.must(err)
+				again, err := worker.Next(ctx)
+				s.must(err)
+				time.Sleep(time.Second) // Any read-ahead has begun by then.
+
+				downloaded := s.bucket.bytes.Load() - before
+				s.t.Logf("downloaded %d bytes", downloaded)
+				if again.Offset != retried || downloaded == 0 || downloaded >= 100_000 {
+					s.t.Errorf("got record %d for %d bytes, want record %d for under 100 kB", again.Offset, downloaded, retried)
+				}
+			})
+		})
+	}
+}
+
+// Each lease has one record, like a retry. The follower must still notice that it reads in sequence.
+func TestAMemberThatTakesSingleRecordsIsReadAhead(t *testing.T) {
+	suite.Need(t, suite.Full)
+	withSite(t, brokertest.Options{Nodes: 3}, 0, func(s *tierSite) {
+		const records = 400 // about 64 blocks
+		s.create("jobs", client.TopicSpec{LocalAge: 8 * time.Second})
+		for i := range records {
+			s.publish("jobs", i, i+1, 10_000)
+		}
+		s.awaitTiered("jobs")
+
+		_, err := s.native.Groups().Create(s.t.Context(), "workers", client.GroupSpec{Topics: []string{"jobs"}},
+			client.Earliest())
+		s.must(err)
+		worker, err := s.native.OpenConsumer(s.t.Context(), "workers", client.ConsumeOptions{Window: 1})
+		s.must(err)
+		defer worker.Close()
+
+		before := s.bucket.reads.Load()
+		s.consume(worker, "jobs", records)
+		if got := s.bucket.reads.Load() - before; got > 20 {
+			s.t.Errorf("the leader and the follower made %d requests, want at most 20", got)
+		}
+	})
+}
+
 // The lower rank is still on its way from the bucket when the leader finds the object of the urgent topic missing.
 func TestADamagedRankEndsNoMemberWhileALowerOneIsDownloaded(t *testing.T) {
 	suite.Need(t, suite.Check)

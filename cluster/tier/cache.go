@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	chunkBytesMin = blockBytes + 1<<10 // one block, with the overhead of its encryption
+	loneBytes     = blockBytes + 1<<10 // one block, with the overhead of its encryption; see cache.isLoneLocked
+	chunkBytesMin = 4*blockBytes + 1<<10
 	chunkBytesMax = 16 * chunkBytesMin
 	chunkOverhead = 16 << 10 // added to the size of each chunk, which bounds the number of chunks
 	aheadMax      = 4        // how many chunks are read ahead of a sequential reader
@@ -125,7 +126,7 @@ func (c *cache) close() {
 // *Pending.
 func (c *cache) read(identity string, p *topicstate.Partition, from topic.Offset, maxBytes int,
 	dst []byte) ([]byte, topic.Offset, error) {
-	blocks, ch, err := c.take(identity, p, from)
+	blocks, ch, err := c.take(identity, p, from, maxBytes)
 	if err != nil {
 		return dst, from, err
 	}
@@ -154,18 +155,22 @@ func (c *cache) read(identity string, p *topicstate.Partition, from topic.Offset
 		}
 	}
 
-	// The reader has reached the end of the chunk, and will probably want the next one.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
 	c.releaseLocked(ch, &c.finished)
-	c.readAheadLocked(identity, p, ch, 1)
+
+	// The reader has reached the end of the chunk, and will probably want the next one.
+	if ch.want > loneBytes {
+		c.readAheadLocked(identity, p, ch, 1)
+	}
 	return dst, next, nil
 }
 
 // take returns the chunk that has an offset, and its blocks. If the chunk is not downloaded yet, take starts the
 // download if it can, and returns a *Pending.
-func (c *cache) take(identity string, p *topicstate.Partition, from topic.Offset) ([]block, *chunk, error) {
+func (c *cache) take(identity string, p *topicstate.Partition, from topic.Offset, maxBytes int) ([]block, *chunk,
+	error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -174,8 +179,13 @@ func (c *cache) take(identity string, p *topicstate.Partition, from topic.Offset
 	case c.ctx.Err() != nil:
 		return nil, nil, pendingFor(retryAfter, storage.ErrClosed)
 	case ch == nil:
+		want := chunkBytesMin
+		if c.isLoneLocked(p.ID, from, maxBytes) {
+			want = loneBytes
+		}
+
 		acct := c.accountLocked(identity)
-		ch = c.startLocked(acct, p, from, chunkBytesMin, 0)
+		ch = c.startLocked(acct, p, from, want, 0)
 		if ch == nil {
 			return nil, nil, c.throttleLocked(acct)
 		}
@@ -193,6 +203,17 @@ func (c *cache) take(identity string, p *topicstate.Partition, from topic.Offset
 		c.readAheadLocked(identity, p, ch, aheadMax)
 	}
 	return ch.blocks, ch, nil
+}
+
+// isLoneLocked reports whether a read that has missed the cache should download only one block, as for the retry of a
+// record. That is so for a small read, unless it follows a chunk closely enough for read-ahead to have served it.
+func (c *cache) isLoneLocked(id topic.PartitionID, at topic.Offset, maxBytes int) bool {
+	const readAheadBlocks = 2 * chunkBytesMin / blockBytes
+	precedes := func(ch *chunk) bool {
+		blockOffsets := (ch.next - ch.base) / topic.Offset(max(len(ch.blocks), 1))
+		return ch.next <= at && at < ch.next+readAheadBlocks*blockOffsets
+	}
+	return maxBytes < blockBytes && !slices.ContainsFunc(c.chunks[id], precedes)
 }
 
 // prefetch starts the download of an offset, unless it is cached or downloading. It reports whether there was room.

@@ -73,7 +73,7 @@ type table struct {
 	blocks []entry
 }
 
-// blocksMax limits the blocks of an object. A full object has about a third of that.
+// blocksMax limits the blocks of an object.
 const blocksMax = 4096
 
 // entry describes a block. It has all offsets from base to next-1.

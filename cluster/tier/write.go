@@ -28,13 +28,12 @@ import (
 )
 
 const (
-	blockBytes  = 256 << 10 // the target size of a block; a single batch may be larger
+	// blockBytes is the target size of a block, and so the least that a reader downloads. A single batch may be larger,
+	// and earlier releases wrote blocks of 256 KiB. Smaller blocks would make the table the larger download.
+	blockBytes = 64 << 10
+
 	objectBytes = 256 << 20
 )
-
-// Source appends stored batches to dst, starting with the one that contains the offset from. It appends about maxBytes,
-// and at least one batch.
-type Source func(from topic.Offset, maxBytes int, dst []byte) ([]byte, error)
 
 // Writer uploads objects, and returns the changes that add them to the state in View. It never deletes an object, not
 // even after an error, because a change whose outcome is unknown may be committed. Many goroutines may use it.
@@ -58,7 +57,8 @@ func (w *Writer) Append(ctx context.Context, p *topicstate.Partition, end topic.
 	}
 
 	change := ChangeOf(p)
-	blocks := &blockBuilder{src: src, from: p.Local(), end: end, expiredMs: w.expiryOf(p.ID)}
+	buffered := &bufferedSource{src: src}
+	blocks := &blockBuilder{src: buffered.read, from: p.Local(), end: end, expiredMs: w.expiryOf(p.ID)}
 	for blocks.from < end && blocks.err == nil && len(change.Objects) < tierstate.TierObjectsMax {
 		link, err := w.putRecords(ctx, change, links, blocks, int64(cmp.Or(w.objectBytes, objectBytes)))
 		if err != nil && len(change.Objects) == 0 {
@@ -103,7 +103,8 @@ func (w *Writer) Erase(ctx context.Context, p *topicstate.Partition, yield func(
 		return nil, err
 	}
 
-	// The blocks are needed in order, so the source ignores its offset, and streams them from one download.
+	// The blocks are needed in order, so the source ignores its offset, and streams them from one download. Each
+	// new block takes at least one old one, so the copy stays within blocksMax.
 	next, stop := iter.Pull2(w.Store.contents(ctx, p, old))
 	defer stop()
 	source := func(_ topic.Offset, _ int, dst []byte) ([]byte, error) {
@@ -158,7 +159,8 @@ func (s *Store) contents(ctx context.Context, p *topicstate.Partition, blocks []
 }
 
 // putRecords uploads one object with the next blocks, and returns the link to it. links lead to the earlier objects,
-// and are stored in its table. The object ends after about bytesMax, or before a block that cannot be read.
+// and are stored in its table. The object ends after about bytesMax or blocksMax blocks, or before a block that cannot
+// be read.
 func (w *Writer) putRecords(ctx context.Context, change *tierstate.TierChange, links []tierstate.TierLink,
 	blocks *blockBuilder,
 	bytesMax int64) (tierstate.TierLink, error) {
@@ -170,7 +172,7 @@ func (w *Writer) putRecords(ctx context.Context, change *tierstate.TierChange, l
 
 	t := table{links: links}
 	err := w.put(ctx, "tier.data", change.Partition, &change.Key, func(o *object) error {
-		for blocks.from < blocks.end && o.size < bytesMax && o.err == nil {
+		for blocks.from < blocks.end && o.size < bytesMax && len(t.blocks) < blocksMax && o.err == nil {
 			e, block, err := blocks.next()
 			if err != nil {
 				// The blocks so far still make a valid object. The caller finds the error in blocks.err.

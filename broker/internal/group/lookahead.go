@@ -128,7 +128,7 @@ func (c *coordinator) lookAhead(ahead *lookahead, g *groupstate.Group, r lease.R
 	pooled := readBuffers.Get().(*[]byte)
 	defer readBuffers.Put(pooled)
 
-	buf, _, _, err := c.options.Store.Read(c.options.Replica.View(), g.CreatedBy, r.Partition, r.Offset, lookaheadBytes,
+	buf, _, _, err := c.options.Store.Read(c.options.Replica.View(), g.CreatedBy, r.Partition, r.Offset, c.scanBytes(r),
 		(*pooled)[:0])
 	*pooled = buf
 	switch pending := tier.AsPending(err); {
@@ -189,6 +189,17 @@ func (c *coordinator) lookAhead(ahead *lookahead, g *groupstate.Group, r lease.R
 	c.mu.Unlock()
 	c.signal()
 	return time.Time{}
+}
+
+// scanBytes returns how much a scan from r on should read.
+func (c *coordinator) scanBytes(r lease.Record) int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+
+	if c.table.IsOnlyUnscannedReplay(r) {
+		return OneBatch
+	}
+	return lookaheadBytes
 }
 
 // skipExpiredLocked marks the expired records of a scan as skipped, unless their first delivery was in time. A settled

@@ -341,7 +341,12 @@ func (c *consumer) deliver(leased *lease.Range, registration group.Registration,
 	}
 
 	maxBytes := c.share.DeliveryBytes()
-	stored, _, fail := c.reader.Read(leased.Partition, leased.Offset, maxBytes, &buf.Bytes)
+	readBytes := maxBytes
+	if leased.Count == 1 { // A larger read would copy, or even download, batches that are not leased.
+		readBytes = group.OneBatch
+	}
+
+	stored, _, fail := c.reader.Read(leased.Partition, leased.Offset, readBytes, &buf.Bytes)
 	switch {
 	case !c.reader.InForce(): // The policy has changed during the read.
 		giveBack(leased.Count, 0)

@@ -27,7 +27,7 @@ func (n *Node) ReviewQueues(ctx context.Context) {
 	var work sync.WaitGroup
 	defer work.Wait()
 
-	for range tick.Every(ctx, reviewEvery) {
+	for range tick.Aligned(ctx, reviewEvery) {
 		for creator, queues := range unreviewedByCreator(n.Replica.View()) {
 			_, busy := reviewing.LoadOrStore(creator, nil)
 			if busy {

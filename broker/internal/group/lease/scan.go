@@ -78,6 +78,12 @@ func (t *Table) NextUnscanned(src Source, mayRead func(topic.PartitionID) bool) 
 	return Record{}, false
 }
 
+// IsOnlyUnscannedReplay reports whether a scan from r on is needed for that one record.
+func (t *Table) IsOnlyUnscannedReplay(r Record) bool {
+	p := t.partitions[r.Partition]
+	return p != nil && len(p.unscannedReplays) == 1 && p.unscannedReplays[0] == r.Offset
+}
+
 // scanBelow returns the offset below which the records of a partition must be scanned before they are leased.
 func (t *Table) scanBelow(p *partition, end topic.Offset) topic.Offset {
 	switch {
