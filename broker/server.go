@@ -33,6 +33,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity"
 	"github.com/waxwing-mq/waxwing/identity/accept"
 	"github.com/waxwing-mq/waxwing/identity/policy"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
@@ -189,7 +190,7 @@ func (s *Server) Run(ctx context.Context) error {
 	trustChanged, cancelTrust := s.node.Identity.Changed()
 	defer cancelTrust()
 
-	servingCheck := time.NewTicker(servingEvery)
+	servingCheck := time.NewTimer(tick.UntilMultiple(servingEvery))
 	defer servingCheck.Stop()
 
 	var work sync.WaitGroup
@@ -229,6 +230,7 @@ func (s *Server) Run(ctx context.Context) error {
 			s.node.Authority.Expire()
 			s.checkAuthority(&leader)
 		case <-servingCheck.C:
+			servingCheck.Reset(tick.UntilMultiple(servingEvery))
 			s.checkAuthority(&leader) // This disconnects clients if the leader has not confirmed the policy lately.
 			s.node.EndIfStalled()     // This disconnects them while the disk hangs.
 			s.followMembers()         // raft does not signal a change of its voters.

@@ -73,7 +73,7 @@ func (m *stallMonitor) set(stalled bool) (changed bool) {
 // run checks the writes until ctx ends.
 func (m *stallMonitor) run(ctx context.Context) {
 	var took time.Duration
-	for range tick.Every(ctx, stallInterval) {
+	for range tick.Aligned(ctx, stallInterval) {
 		// took grows by at most one interval for each tick, so that a pause of the whole process is not a stall.
 		took = min(m.writes.Longest(), took+stallInterval)
 		if took >= m.exitAfter {

@@ -232,7 +232,7 @@ func (l *Log) RoomForEntries(bytes uint64) error {
 
 // spaceLoop measures the free space regularly until ctx ends.
 func (l *Log) spaceLoop(ctx context.Context) {
-	for range tick.Every(ctx, spaceEvery) {
+	for range tick.Aligned(ctx, spaceEvery) {
 		if err := l.measureSpace(); err != nil {
 			l.options.Logger.Error("the free disk space could not be measured; retrying; if this repeats, check that the data "+
 				"folder is mounted and readable", "error", err)

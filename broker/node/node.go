@@ -343,14 +343,18 @@ func (n *Node) startStore(ctx, background context.Context) (err error) {
 func (n *Node) failoverLoop(ctx context.Context) {
 	dir := n.options.DataDir
 	replica := n.store.Replica
-	for range tick.Every(ctx, datadir.FailoverPoll) {
+	mayBeOffered := true // by an earlier run
+	for range tick.Aligned(ctx, datadir.FailoverPoll) {
 		s := replica.Status()
 		offer := s.Leader == "" && s.Last > 0 && !replica.Votes()
 		if offer && datadir.FailoverRuns(dir) {
 			n.options.OnFailover()
 			return
 		}
-		datadir.OfferFailover(dir, offer)
+		if offer || mayBeOffered {
+			datadir.OfferFailover(dir, offer)
+		}
+		mayBeOffered = offer
 	}
 }
 

@@ -332,7 +332,7 @@ func (l *Link) end() {
 }
 
 func (l *Link) pingLoop(ctx context.Context) {
-	for range tick.Every(ctx, pingInterval) {
+	for range tick.Aligned(ctx, pingInterval) {
 		l.Notify(&protocol.Ping{})
 	}
 }

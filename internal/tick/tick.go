@@ -40,6 +40,40 @@ func Every(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
 	}
 }
 
+// Aligned is like Every, but yields whenever the clock reaches a multiple of the interval, so the first tick comes
+// early. Use it for frequent checks that run for ever: loops with related intervals then wake an idle process together,
+// and waking costs more than a check.
+func Aligned(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) {
+		timer := time.NewTimer(UntilMultiple(interval))
+		defer timer.Stop()
+
+		for {
+			select {
+			case now := <-timer.C:
+				if ctx.Err() != nil || !yield(now) {
+					return
+				}
+
+				// A timer may fire just before a wall clock that is being slewed. That must not give a second tick.
+				next := UntilMultiple(interval)
+				if next < interval/8 {
+					next += interval
+				}
+				timer.Reset(next)
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+}
+
+// UntilMultiple returns the time until the next tick of Aligned. It is positive, and at most the interval.
+func UntilMultiple(interval time.Duration) time.Duration {
+	now := time.Now()
+	return interval - now.Sub(now.Truncate(interval))
+}
+
 // NowAndEvery is like Every, but also yields once at the start, even if ctx has ended.
 func NowAndEvery(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) {

@@ -2,12 +2,41 @@ package tick_test
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
 )
+
+func TestAlignedTicksAtMultiplesOfItsInterval(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+
+		began := time.Now()
+		time.Sleep(300 * time.Millisecond)
+
+		// The second iteration ends too close to the next multiple, and the third misses one.
+		work := []time.Duration{0, 950 * time.Millisecond, 1500 * time.Millisecond}
+		var got []time.Duration
+		for now := range tick.Aligned(ctx, time.Second) {
+			got = append(got, now.Sub(began))
+			if len(work) == 0 {
+				cancel()
+				continue
+			}
+			time.Sleep(work[0])
+			work = work[1:]
+		}
+
+		want := []time.Duration{time.Second, 2 * time.Second, 4 * time.Second, 6 * time.Second}
+		if !slices.Equal(got, want) {
+			t.Errorf("got ticks after %v, want %v", got, want)
+		}
+	})
+}
 
 func TestEvery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

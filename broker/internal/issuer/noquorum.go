@@ -73,7 +73,7 @@ func (i *Issuer) Run(ctx context.Context) error {
 	stop := tick.Start(ctx, i.keyring.Run)
 	defer stop()
 
-	for range tick.Every(ctx, recordInterval) {
+	for range tick.Aligned(ctx, recordInterval) {
 		i.mu.Lock()
 		unrecorded := maps.Clone(i.unrecorded)
 		i.mu.Unlock()

@@ -36,7 +36,7 @@ func (d *Deliverer) Run(ctx context.Context) { d.node.Replica.Leadership().Lead(
 
 func (d *Deliverer) deliverLoop(ctx context.Context) {
 	stale := requeuer{deliverer: d}
-	for range tick.Every(ctx, dueEvery) {
+	for range tick.Aligned(ctx, dueEvery) {
 		// The two take turns, so that neither starves the other.
 		for more := true; more && ctx.Err() == nil; {
 			moreDue := d.deliverDue(ctx, d.node.Replica.LogTimeMs())

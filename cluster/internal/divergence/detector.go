@@ -67,7 +67,7 @@ func (d *Detector) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		d.compare(ctx)
 		select {
-		case <-time.After(compareEvery):
+		case <-time.After(tick.UntilMultiple(compareEvery)):
 		case <-d.wake:
 		case <-ctx.Done():
 		}

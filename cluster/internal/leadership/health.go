@@ -95,7 +95,7 @@ func (h *HealthMonitor) Run(ctx context.Context) {
 	var retry time.Time // when this node may try again to transfer leadership
 	var apply applyProgress
 	var slow slowDisk
-	for range tick.Every(ctx, healthInterval) {
+	for range tick.Aligned(ctx, healthInterval) {
 		h.compareDisks(ctx, &slow)
 		h.compareLags(ctx)
 

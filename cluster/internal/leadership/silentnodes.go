@@ -36,7 +36,7 @@ func (r *SilenceReporter) Run(ctx context.Context) { r.Node.Leader().Lead(ctx, r
 
 func (r *SilenceReporter) lead(ctx context.Context) {
 	var before map[string]silence
-	for range tick.Every(ctx, healthInterval) {
+	for range tick.Aligned(ctx, healthInterval) {
 		now := map[string]silence{}
 		for _, s := range raftnode.Without(r.Node.Servers(), r.Node.ID()) {
 			node := string(s.ID)

@@ -43,7 +43,7 @@ func (e *ElectionExtender) Run(ctx context.Context) {
 
 func (e *ElectionExtender) watch(ctx context.Context) {
 	extended := false
-	for range tick.Every(ctx, e.Timeouts.Election/4) {
+	for range tick.Aligned(ctx, e.Timeouts.Election/4) {
 		waits := e.waitsForDisk(ctx)
 		if waits {
 			e.setTimeout(extendedElection) // each time, because an early election may have set another one

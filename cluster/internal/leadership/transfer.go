@@ -205,7 +205,7 @@ func (t *Transferer) chooseSuccessor(ctx context.Context, voters []raft.Server, 
 func (t *Transferer) check(ctx context.Context, s raft.Server) (c candidate) {
 	c.Server = s
 	last := t.Node.Raft().LastIndex()
-	round := t.Progress.StartRound()
+	round := t.Progress.StartMatchRound()
 	state, err := t.Control.FollowerState(ctx, s.Address)
 	switch {
 	case err != nil:

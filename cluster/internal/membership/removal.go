@@ -32,7 +32,7 @@ func (r *Removal) Removed() <-chan struct{} { return r.removed }
 // Run waits until this node knows that it was removed. It then marks the data folder, and closes Removed.
 func (r *Removal) Run(ctx context.Context) {
 	for !r.isRemoved(ctx) {
-		if !tick.Pause(ctx, reconcileInterval) {
+		if !tick.Pause(ctx, tick.UntilMultiple(reconcileInterval)) {
 			return
 		}
 	}

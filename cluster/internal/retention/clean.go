@@ -46,7 +46,7 @@ type Cleaning struct {
 // Run compacts at intervals, and at once while it is behind, until ctx ends.
 func (c *Cleaning) Run(ctx context.Context) {
 	next := time.Now().Add(c.Interval)
-	for tick.Pause(ctx, min(backlogEvery, time.Until(next))) {
+	for tick.Pause(ctx, min(tick.UntilMultiple(backlogEvery), time.Until(next))) {
 		if now := time.Now(); !now.Before(next) {
 			next = now.Add(c.Interval)
 		} else if !c.isBehind() {

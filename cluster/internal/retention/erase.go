@@ -109,7 +109,7 @@ func (e *Eraser) begin(ctx context.Context) error {
 // Run does this node's part of each round, until ctx ends. It deletes the raft log up to the round's entry, and records
 // the round as erased once no file on this node holds the deleted records.
 func (e *Eraser) Run(ctx context.Context) {
-	for range tick.Every(ctx, eraseEvery) {
+	for range tick.Aligned(ctx, eraseEvery) {
 		round := e.Retention.View().Erasure()
 		erased, age, _ := e.Status()
 		if erased >= round.Index {

@@ -91,7 +91,7 @@ func (r *Reclaimer) Run(ctx context.Context) {
 	r.roomAt = time.Now()
 	r.busyAt = time.Now()
 	for next := time.Duration(0); tick.Pause(ctx, next); r.endCheck() {
-		next = reclaimEvery
+		next = tick.UntilMultiple(reclaimEvery)
 		busy, err := r.reclaim(ctx)
 		if err != nil && ctx.Err() == nil {
 			r.Merger.Logger.Debug("disk space was not freed; retrying", "error", err)

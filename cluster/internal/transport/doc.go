@@ -11,6 +11,7 @@
 //   - a request times out only when it stops making progress (transport.go, heartbeat.go);
 //   - a heartbeat that is lost among entries is repeated on another link (hedge.go);
 //   - a list of segments is offered again while the follower fetches them (install.go);
+//   - an idle leader does not repeat the commit index many times a second (poll.go);
 //   - a far follower gets several requests in one round trip (pipeline.go);
 //   - followers on which readers wait learn the commit index at once (commitindex.go, commitwatch.go).
 package transport

@@ -12,7 +12,9 @@ const (
 	spareLinks = 3
 	hedgeDelay = 100 * time.Millisecond
 
-	warmInterval = 500 * time.Millisecond // between two heartbeats that keep the spare links to a node open
+	// The time between two heartbeats that open the spare links to a node, and between two that check them.
+	warmInterval     = 500 * time.Millisecond
+	keepWarmInterval = 2 * time.Second
 )
 
 // hedger sends copies of a late heartbeat on spare links, while entries are on their way to its node.
@@ -39,6 +41,7 @@ type hedger struct {
 type warming struct {
 	at   time.Time
 	next int
+	open int // consecutive successes, up to spareLinks
 }
 
 // send sends a heartbeat, and returns the first response to it or to a copy. Only the original can make it fail.
@@ -84,13 +87,29 @@ func (h *hedger) warm(id raft.ServerID, to raft.ServerAddress, request raft.Appe
 	defer h.mu.Unlock()
 
 	w := h.warmed[id]
-	if time.Since(w.at) < warmInterval {
+	interval := warmInterval
+	if w.open == spareLinks {
+		interval = keepWarmInterval
+	}
+	if time.Since(w.at) < interval {
 		return
 	}
-	h.warmed[id] = warming{at: time.Now(), next: (w.next + 1) % spareLinks}
+	h.warmed[id] = warming{at: time.Now(), next: (w.next + 1) % spareLinks, open: w.open}
 
 	go func() {
 		// A link that has failed is opened again at its next turn.
-		_ = h.spares[w.next].AppendEntries(id, to, unpadded(request), new(raft.AppendEntriesResponse))
+		h.onWarmed(id, h.spares[w.next].AppendEntries(id, to, unpadded(request), new(raft.AppendEntriesResponse)))
 	}()
+}
+
+func (h *hedger) onWarmed(id raft.ServerID, err error) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+
+	w := h.warmed[id]
+	w.open = min(w.open+1, spareLinks)
+	if err != nil {
+		w.open = 0
+	}
+	h.warmed[id] = w
 }

@@ -102,6 +102,11 @@ func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, _ *raft.App
 		return nil, errNear
 	}
 
+	// Raft ignores the future, and waits for no response.
+	if _, ok := p.t.repeatsPoll(p.id, p.to, request); ok {
+		return nil, nil
+	}
+
 	node := p.t.options.Node
 	size := cap(request.Entries) // raft's own limit, which a filled request exceeds
 	for {

@@ -17,6 +17,8 @@ type Progress struct {
 	metrics *Metrics
 	round   atomic.Uint64 // a request belongs to the round in which it was sent
 
+	matchRound atomic.Uint64 // the last round of StartMatchRound
+
 	majority atomic.Int64 // the value of Distance
 
 	mu    sync.Mutex
@@ -101,6 +103,13 @@ func newProgress(m *Metrics) *Progress {
 
 // StartRound starts a new round and returns its number. Only requests that are sent from now on belong to it.
 func (p *Progress) StartRound() uint64 { return p.round.Add(1) }
+
+// StartMatchRound is StartRound for a caller that waits for NodeProgress.Matches. It makes an idle leader compare logs.
+func (p *Progress) StartMatchRound() uint64 {
+	round := p.StartRound()
+	p.matchRound.Store(round)
+	return round
+}
 
 // Of returns the progress of a node.
 func (p *Progress) Of(node string) NodeProgress {

@@ -68,6 +68,7 @@ type Transport struct {
 	options                Options
 	progress               *Progress
 	padder                 padder
+	polls                  pollFilter
 	hedger                 *hedger            // nil without Options.Node
 	awaitedVotes           sync.Map           // a set of awaitedVote
 	commits                *commitIndexSender // nil without Options.Node
@@ -100,6 +101,7 @@ func New(o Options) *Transport {
 	t := &Transport{options: o, progress: newProgress(o.Metrics), consumer: make(chan raft.RPC),
 		ended: make(chan struct{}, 1), inbound: map[string]*inbound{}}
 	t.padder.answered = map[raft.ServerID]time.Time{}
+	t.polls.nodes = map[raft.ServerID]*polledNode{}
 	t.ctx, t.stop = context.WithCancel(context.Background())
 
 	// MaxRPCsInFlight is above depthMax, so that the queues of raft's own pipeline never fill and block the sender.
@@ -112,6 +114,7 @@ func New(o Options) *Transport {
 	t.NetworkTransport = outbound(rpcPool, 0)
 	t.brief = outbound(0, timeoutNowTimeout)
 	if o.Node != nil {
+		t.padder.voters = o.Node.Voters
 		t.commits = newCommitIndexSender(o.Node, t.send)
 		t.hedger = &hedger{main: t.NetworkTransport, hasEntries: t.commits.isBusy, warmed: map[raft.ServerID]warming{}}
 		for i := range t.hedger.spares {
@@ -134,6 +137,11 @@ func (t *Transport) IsReplicating(within time.Duration) bool {
 // AppendEntries sends entries, the commit index, or a heartbeat: part by part, until one of them fails.
 func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
 	answer *raft.AppendEntriesResponse) (err error) {
+	if last, ok := t.repeatsPoll(id, to, request); ok {
+		*answer = last
+		return nil
+	}
+
 	t.fill(request)
 	began := time.Now()
 	accepted := 0
@@ -160,6 +168,12 @@ func (t *Transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, reque
 		t.awaitReturn(id, to, request.Term)
 	}
 	return err
+}
+
+// repeatsPoll returns a node's last response if a request would tell it nothing new; see pollFilter.
+func (t *Transport) repeatsPoll(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest) (
+	raft.AppendEntriesResponse, bool) {
+	return t.polls.repeats(id, pollOf(to, request, t.progress.matchRound.Load()))
 }
 
 func (t *Transport) appendPart(id raft.ServerID, to raft.ServerAddress, request *raft.AppendEntriesRequest,
@@ -209,17 +223,25 @@ func (t *Transport) begin(id raft.ServerID, to raft.ServerAddress, request *raft
 		request.LeaderCommitIndex = t.options.Node.DurableIndex(request.LeaderCommitIndex)
 		t.commits.began(id, to, request)
 	}
-	t.padder.pad(id, request)
+	t.padder.pad(id, request, t.progress.Of(string(id)).ReceivedAt)
+	t.polls.began(id)
 
 	start := time.Now()
+	sent := pollOf(to, request, t.progress.matchRound.Load())
 	round := t.progress.round.Load()
 	return func(answer *raft.AppendEntriesResponse, err error) {
 		t.recordAnswer(id, request, answer, start, round, err)
 		if err == nil {
 			t.padder.onAnswer(id, request)
 		}
+
+		var accepted *raft.AppendEntriesResponse
+		if err == nil && answer.Success && answer.Term == request.Term {
+			accepted = answer
+		}
+		t.polls.ended(id, sent, isHeartbeat(request), accepted)
 		if t.commits != nil {
-			t.commits.ended(id, request, err == nil && answer.Success && answer.Term == request.Term)
+			t.commits.ended(id, request, accepted != nil)
 		}
 	}
 }

@@ -45,7 +45,7 @@ func (k *keyLoader) loadLocked(ctx context.Context, c *config.Config) error {
 // watch reloads the key file regularly until ctx ends. It logs an error only once while that error persists.
 func (k *keyLoader) watch(ctx context.Context) {
 	var reported string
-	for range tick.Every(ctx, keyFileEvery) {
+	for range tick.Aligned(ctx, keyFileEvery) {
 		var err error
 		k.mu.Lock()
 		if k.config.Keys.File != "" {

@@ -272,7 +272,7 @@ func AbortTransactions(ctx context.Context, n *session.Node) {
 	trustChanged, cancel := n.Identity.Changed()
 	defer cancel()
 
-	for range tick.Every(ctx, abortEvery) {
+	for range tick.Aligned(ctx, abortEvery) {
 		n.Authority.CatchUp() // Put the policy that this node has applied in force.
 		version := n.Authority.Version()
 		view := n.Replica.View()

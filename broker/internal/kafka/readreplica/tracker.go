@@ -16,6 +16,8 @@ const (
 	reportEvery    = 500 * time.Millisecond
 	reportValidFor = 3 * reportEvery
 
+	absentReportEvery = 2 * time.Second // for a node that takes no part, whose report never expires
+
 	// A node gets new consumers while it has everything that was committed readyLag ago, and keeps them up to lagMax. Its
 	// last good report expires between the two, so no leader sends a consumer to a node that returns it for its lag.
 	readyLag = 2500 * time.Millisecond
@@ -84,12 +86,14 @@ func (t *Tracker) Run(ctx context.Context) {
 	var measuring sync.WaitGroup
 	defer measuring.Wait()
 
+	interval := absentReportEvery
 	if t.options.TakesPart() {
+		interval = reportEvery
 		measuring.Go(func() { t.measureLoop(ctx) })
 	}
 
 	wasFit := false
-	for range tick.Every(ctx, reportEvery) {
+	for range tick.Aligned(ctx, interval) {
 		t.sendReport()
 
 		fit := t.Fit()
