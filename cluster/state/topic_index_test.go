@@ -43,6 +43,15 @@ func TestPatternsFindWhatAWalkFinds(t *testing.T) {
 			if !slices.Equal(got, want) {
 				t.Errorf("%v: got %d topics, want %d, by name and as they are now", patterns, len(got), len(want))
 			}
+
+			for i, last := range want {
+				got = slices.Collect(func(yield func(*topicstate.Topic) bool) {
+					l.m.View().TopicsMatchingAfter(patterns, string(last.Name), yield)
+				})
+				if !slices.Equal(got, want[i+1:]) {
+					t.Errorf("%v after %s: got %d topics, want %d", patterns, last.Name, len(got), len(want)-i-1)
+				}
+			}
 		}
 		l.restart(apply.Limits{})
 	}

@@ -78,8 +78,8 @@ func ListTopics(c *session.Caller, m *protocol.TopicList) (protocol.Message, *ap
 	answer := &protocol.Topics{}
 	bytes := 0
 	subject := c.Subject()
-	c.Node.Replica.View().Topics(m.From, func(t *topicstate.Topic) bool {
-		if !pattern.Match(t.Name) || !session.MayUse(subject, t.Name) {
+	c.Node.Replica.View().TopicsMatchingAfter([]string{pattern.String()}, m.From, func(t *topicstate.Topic) bool {
+		if !session.MayUse(subject, t.Name) {
 			return true
 		}
 		if len(answer.Topics) == limit || bytes > pageBytesMax {

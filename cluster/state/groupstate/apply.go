@@ -325,6 +325,7 @@ func (m *Machine) DeleteGroup(c *DeleteGroup, e *apply.Effects) apply.Result {
 	}
 
 	m.forgetGroup(g.Name)
+	m.unindexDeadLetterTopic(g.Name)
 	btree.Delete(&m.groups, g.Name)
 	m.usage.dropGroup(g)
 	e.Change |= apply.ChangedGroups
@@ -343,6 +344,8 @@ func (k *Checker) findGroup(name topic.Name) (g *Group, r apply.Result, ok bool)
 }
 
 func (m *Machine) setGroup(g *Group, e *apply.Effects) {
+	m.unindexDeadLetterTopic(g.Name)
+	m.indexDeadLetterTopic(g)
 	btree.Set(&m.groups, g.Name, g)
 	e.Change |= apply.ChangedGroups
 }

@@ -68,6 +68,7 @@ func (m *Machine) Flush() {
 // Freeze prepares the view for being copied.
 func (m *Machine) Freeze() {
 	btree.Freeze(&m.groups)
+	btree.Freeze(&m.byDeadLetterTopic)
 	btree.Freeze(&m.cursors)
 	btree.Freeze(&m.deadCursors)
 	btree.Freeze(&m.originals)

@@ -32,17 +32,6 @@ func (v *GroupView) CheckShortening(name topic.Name, action string) error {
 	return nil
 }
 
-// DeadLetterGroups yields the groups that put dead letters into a topic, by name.
-func (v *GroupView) DeadLetterGroups(name topic.Name) iter.Seq[*Group] {
-	return func(yield func(*Group) bool) {
-		for g := range v.Groups("") {
-			if name != "" && g.Spec.DeadLetterTopic() == name && !yield(g) {
-				return
-			}
-		}
-	}
-}
-
 // ProtectedSources yields the protected queues whose groups put dead letters into a topic. A queue may come repeatedly.
 func (v *GroupView) ProtectedSources(deadLetters topic.Name) iter.Seq[*topicstate.Topic] {
 	return func(yield func(*topicstate.Topic) bool) {

@@ -142,6 +142,7 @@ func (r *nativeReader) readGroup(c *codec.Cursor) error {
 		return checkpoint.Errorf("group %q with id %d: it is out of order, or it is there already", g.Name, g.ID)
 	}
 
+	r.indexDeadLetterTopic(g)
 	r.ids[g.ID] = g
 	return nil
 }

@@ -22,6 +22,8 @@ type GroupView struct {
 	deadCursors btree.Tree[string, uint64]  // the partitions of the cursors with deaths, by cursorKey.groupKey
 	originals   btree.Tree[string, uint64]  // the same for the cursors that list dead letters
 
+	byDeadLetterTopic btree.Tree[string, *Group] // the groups that have one, by deadLetterKey
+
 	kafkaGroups btree.Tree[topic.Name, *KafkaGroup]
 	attachments attachments
 	positions   btree.Tree[string, *StagePositions] // by import and number
@@ -32,7 +34,7 @@ func (v *GroupView) NextGroupID() topic.GroupID { return v.nextGroup }
 
 // OnlyGroups returns a view with only the Point, the Generation and the native groups.
 func (v *GroupView) OnlyGroups() GroupView {
-	return GroupView{TopicView: v.WithoutTopics(), groups: v.groups}
+	return GroupView{TopicView: v.WithoutTopics(), groups: v.groups, byDeadLetterTopic: v.byDeadLetterTopic}
 }
 
 // Group looks a group up by name.

@@ -117,16 +117,21 @@ func (v *TopicView) TopicsOf(s *protocol.GroupSpec, yield func(*Topic) bool) {
 // that it looks at, even if that does not match. yield may take steps, too. If too few are left, it stops, and steps is
 // negative.
 func (v *TopicView) TopicsWithin(s *protocol.GroupSpec, steps *int, yield func(*Topic) bool) {
-	v.search(s.Topics, steps, func(t *Topic) bool { return IsInternal(t.Name) || yield(t) })
+	v.search(s.Topics, "", steps, func(t *Topic) bool { return IsInternal(t.Name) || yield(t) })
 }
 
 // TopicsMatching yields the topics that one of the patterns matches, by name, until yield returns false.
 func (v *TopicView) TopicsMatching(patterns []string, yield func(*Topic) bool) {
-	v.search(patterns, new(math.MaxInt), yield)
+	v.search(patterns, "", new(math.MaxInt), yield)
 }
 
-// search is TopicsMatching with the steps of TopicsWithin.
-func (v *TopicView) search(patterns []string, steps *int, yield func(*Topic) bool) {
+// TopicsMatchingAfter is TopicsMatching for the names after from.
+func (v *TopicView) TopicsMatchingAfter(patterns []string, from string, yield func(*Topic) bool) {
+	v.search(patterns, from, new(math.MaxInt), func(t *Topic) bool { return string(t.Name) <= from || yield(t) })
+}
+
+// search is TopicsMatching with the steps of TopicsWithin. It may skip the names up to from.
+func (v *TopicView) search(patterns []string, from string, steps *int, yield func(*Topic) bool) {
 	*steps -= len(patterns)
 	if *steps < 0 {
 		return
@@ -150,7 +155,7 @@ func (v *TopicView) search(patterns []string, steps *int, yield func(*Topic) boo
 	// excludes its starting name, so the walk starts one byte short of the prefix.
 	prefix := commonPrefix(patterns)
 	set := topic.NewSet(patterns)
-	v.Topics(prefix[:max(len(prefix)-1, 0)], func(t *Topic) bool {
+	v.Topics(max(from, prefix[:max(len(prefix)-1, 0)]), func(t *Topic) bool {
 		*steps--
 		switch {
 		case *steps < 0:
