@@ -27,7 +27,7 @@ func (a *App) ShowWaiting() { a.waiting = &waitingLine{} }
 // reach the terminal, also through a pipe.
 func (a *App) ShowWaitingBesideOutput() {
 	f, ok := FileOf(a.Stdout)
-	if !ok || IsTerminal(a.Stdout) {
+	if !ok || IsTerminal(a.Stdout) || !IsTerminal(a.Stderr) { // Otherwise each record would repeat the last check.
 		return
 	}
 

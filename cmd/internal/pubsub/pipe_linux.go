@@ -15,14 +15,22 @@ import (
 // pipePoll is how often a full pipe is polled.
 const pipePoll = 100 * time.Microsecond
 
-// awaitReader waits until the program behind a pipe has read everything. If that program has ended, it returns
-// cli.ErrOutputClosed. For other outputs it returns at once.
-func awaitReader(ctx context.Context, out io.Writer) error {
+// pipeOf returns an output if it is a pipe, and otherwise nil.
+func pipeOf(out io.Writer) *os.File {
 	f, ok := cli.FileOf(out)
 	if !ok {
 		return nil
 	}
 	if info, err := f.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
+		return nil
+	}
+	return f
+}
+
+// awaitReader waits until the program behind a pipe has read everything. If that program has ended, it returns
+// cli.ErrOutputClosed. If f is nil, it returns at once.
+func awaitReader(ctx context.Context, f *os.File) error {
+	if f == nil {
 		return nil
 	}
 

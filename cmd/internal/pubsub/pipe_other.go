@@ -5,7 +5,10 @@ package pubsub
 import (
 	"context"
 	"io"
+	"os"
 )
 
-// awaitReader returns at once: only on Linux does it find out how much the program behind a pipe has read.
-func awaitReader(context.Context, io.Writer) error { return nil }
+// pipeOf returns nil: only on Linux does awaitReader find out how much the program behind a pipe has read.
+func pipeOf(io.Writer) *os.File { return nil }
+
+func awaitReader(context.Context, *os.File) error { return nil }

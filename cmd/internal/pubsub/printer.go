@@ -25,6 +25,14 @@ type Printer struct {
 	color   bool
 	JSON    *json.Encoder
 	encoder recordjson.Encoder
+	begun   batchHead // what encoder was last begun with
+}
+
+// batchHead is what the records of a batch share.
+type batchHead struct {
+	topic     string
+	partition uint32
+	meta      batch.Meta
 }
 
 // NewPrinter returns a printer for standard output, in the format of -o. With headers, Pretty shows the headers of each
@@ -68,8 +76,10 @@ func (p *Printer) printJSON(m *client.Message) error {
 		line = append(line, ',')
 	}
 
-	meta := metaOf(m)
-	p.encoder.Begin(m.Topic, m.Partition, &meta)
+	if head := (batchHead{m.Topic, m.Partition, metaOf(m)}); head != p.begun {
+		p.begun = head
+		p.encoder.Begin(m.Topic, m.Partition, &p.begun.meta)
+	}
 	line = p.encoder.Append(line, m.Offset, (*batch.Record)(&m.Record))
 	_, err := p.Out.Write(append(line, "}\n"...))
 	return err

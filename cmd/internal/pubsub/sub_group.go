@@ -242,6 +242,7 @@ func printAndSettle(ctx, taking context.Context, a *cli.App, consumer *client.Co
 			"and each delivery counts towards the group's max_deliver")
 	}
 
+	pipe := pipeOf(a.Stdout)
 	for d, err := range consumer.Deliveries(taking) {
 		if err != nil && taking.Err() != nil {
 			break // the caller looks at why taking has ended
@@ -267,7 +268,7 @@ func printAndSettle(ctx, taking context.Context, a *cli.App, consumer *client.Co
 		err := p.Print(&d.Message)
 		if err == nil && o.ack == "auto" {
 			// A record that still lies in the pipe is lost if the reader ends, so do not acknowledge it yet.
-			err = awaitReader(ctx, a.Stdout)
+			err = awaitReader(ctx, pipe)
 		}
 		if err != nil {
 			d.Release() // the record is not at fault
