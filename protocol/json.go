@@ -1,6 +1,7 @@
 package protocol
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"iter"
@@ -8,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/units"
@@ -21,13 +23,33 @@ type jsonField struct {
 	value    reflect.Value
 }
 
+// fieldsByType caches the results of jsonFieldsOf, because a list has thousands of structs of one type.
+var fieldsByType sync.Map
+
+// jsonFieldsOf returns the fields that JSON shows of a struct, without values.
+func jsonFieldsOf(t reflect.Type) []jsonField {
+	if cached, ok := fieldsByType.Load(t); ok {
+		return cached.([]jsonField)
+	}
+
+	var fields []jsonField
+	for _, f := range reflect.VisibleFields(t) {
+		name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
+		if !f.Anonymous && name != "-" {
+			fields = append(fields, jsonField{StructField: f, name: name, optional: options != ""})
+		}
+	}
+	fieldsByType.Store(t, fields)
+	return fields
+}
+
 // jsonFields yields the fields that JSON shows of the struct behind pointer, including those of embedded structs.
 func jsonFields(pointer any) iter.Seq[jsonField] {
 	return func(yield func(jsonField) bool) {
 		v := reflect.ValueOf(pointer).Elem()
-		for _, f := range reflect.VisibleFields(v.Type()) {
-			name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
-			if !f.Anonymous && name != "-" && !yield(jsonField{f, name, options != "", v.FieldByIndex(f.Index)}) {
+		for _, f := range jsonFieldsOf(v.Type()) {
+			f.value = v.FieldByIndex(f.Index)
+			if !yield(f) {
 				return
 			}
 		}
@@ -78,25 +100,32 @@ func (d *durations) UnmarshalJSON(b []byte) error {
 // marshal is json.Marshal for a struct with durations, or with fields that sometimes have no meaning. It leaves out
 // those for which skip is true.
 func marshal(pointer any, skip func(*jsonField) bool) ([]byte, error) {
-	var text strings.Builder
+	var text bytes.Buffer
 	e := json.NewEncoder(&text)
-	separator := ""
+	separator := `"`
 	e.SetEscapeHTML(false) // keeps the '>' of patterns readable
 	text.WriteString("{")
 
-	for f := range jsonFields(pointer) {
+	var f jsonField // skip makes it escape, so it is allocated only once.
+	for f = range jsonFields(pointer) {
 		if f.optional && f.empty() || skip != nil && skip(&f) {
 			continue
 		}
-		fmt.Fprintf(&text, "%s%q:", separator, f.name)
-		separator = ","
+
+		// The names are in the tags, and need no escapes.
+		text.WriteString(separator)
+		text.WriteString(f.name)
+		text.WriteString(`":`)
+		separator = `,"`
+
 		if e.Encode(f.pointer()) != nil {
 			return nil, fmt.Errorf("%s of %T has no JSON form: %v", f.name, pointer, f.value)
 		}
+		text.Truncate(text.Len() - 1) // Encode ends each value with a newline.
 	}
 
-	// Encode ends each value with a newline. Those inside strings are escaped, so all can be removed.
-	return []byte(strings.ReplaceAll(text.String(), "\n", "") + "}"), nil
+	text.WriteString("}")
+	return text.Bytes(), nil
 }
 
 // unmarshal reads what marshal writes. With strict, other members are an error.

@@ -67,6 +67,9 @@ func take(w http.ResponseWriter, r *api.Request) error {
 	return writeTaken(w, r, answer)
 }
 
+// pieceBytes is the size from which writeTaken sends what it has. Smaller pieces would each cost a TLS record.
+const pieceBytes = 16 << 10
+
 // writeTaken writes the JSON of a Taken in pieces, because escapes can make it six times as large as the records. The
 // first write sends the status 200, so after that an error makes the router abort the response. Records that are not
 // written stay leased until their leases expire.
@@ -87,6 +90,7 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 		run := &m.Runs[i]
 		meta := metaOf(run)
 		encoder.Begin(run.Topic, run.Partition, meta)
+		delivery := fmt.Sprintf(`,"attempt":%d,"ack_wait_ms":%d,`, run.Attempt-run.Postponed, m.AckWaitMs)
 		records := batch.Records(run.Records)
 		for offset := run.Offset; records.Next(&record); offset++ {
 			if err != nil {
@@ -104,11 +108,17 @@ func writeTaken(w io.Writer, r *api.Request, m *protocol.Taken) (err error) {
 			}
 
 			l := lease{m.GroupID, m.Resets, run.ID, uint64(offset), run.Attempt}
-			out = fmt.Appendf(out, `%s{"lease":%q,"attempt":%d,"ack_wait_ms":%d,`, comma, l.token(r),
-				run.Attempt-run.Postponed, m.AckWaitMs)
+			out = append(out, comma...)
+			out = append(out, `{"lease":`...)
+			out = recordjson.AppendString(out, l.token(r))
+			out = append(out, delivery...)
 			out = encoder.Append(out, offset, &record)
-			out = write(append(out, '}'))
+			out = append(out, '}')
 			comma = ","
+
+			if len(out) >= pieceBytes {
+				out = write(out)
+			}
 		}
 
 		if records.Err() != nil {
