@@ -69,6 +69,37 @@ func TestSearchSkipsFullMembersUntilTheyHaveRoom(t *testing.T) {
 	}
 }
 
+// idleCounter counts how often a member is told that there are no records.
+type idleCounter struct {
+	Receiver
+	count int
+}
+
+func (r *idleCounter) Leased([]lease.Range, uint64) { r.count++ }
+
+func TestBusyMembersAreVisitedOnceUntilTheyAreIdle(t *testing.T) {
+	now := time.Now()
+	c, members := coordinatorWith(2_000)
+	var told idleCounter
+	for i, m := range members {
+		m.Receiver = &told
+		c.table.Register(now, m.Name, lease.Record{Partition: 1, Offset: topic.Offset(i)}, 1, true)
+	}
+
+	c.reportIdleLocked()
+	if left := c.lists.uninformed.order.Len(); told.count > 0 || left > 0 {
+		t.Fatalf("%d busy members were told, and the next round would visit %d", told.count, left)
+	}
+
+	c.table.Reconcile(members[1500].Name, among(nil), false, now)
+	c.reportIdleLocked()
+	c.reopenLocked(members[1500].Name)
+	c.reportIdleLocked()
+	if told.count != 1 {
+		t.Errorf("the idle member was told %d times, want once", told.count)
+	}
+}
+
 func TestRoundOffersRecordsToEachMemberOnceLongestWaitingFirst(t *testing.T) {
 	c, members := coordinatorWith(5)
 	c.endTurnLocked(members[1])

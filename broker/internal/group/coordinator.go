@@ -295,7 +295,8 @@ func (m *member) GiveBack(leased lease.Range, after time.Duration) {
 
 	// If the records are damaged, the member ends with that error as soon as it hears that there are no others.
 	if after > 0 {
-		coord.lists.uninformed.pushBack(m)
+		m.isUninformed = true
+		coord.reopenLocked(m.Name)
 	}
 	coord.signal()
 }
@@ -458,8 +459,9 @@ func (c *coordinator) runOnce(watch *partitionWatch, ahead *lookahead) (nextRun 
 // reportIdleLocked tells each member that wants records and has none, once, that there are none for it.
 func (c *coordinator) reportIdleLocked() {
 	for m := range c.lists.uninformed.all() {
+		c.lists.uninformed.remove(m)
 		if m.demand > 0 && !c.holdsLocked(m) {
-			c.lists.uninformed.remove(m)
+			m.isUninformed = false
 			m.Receiver.Leased(nil, 0)
 		}
 	}

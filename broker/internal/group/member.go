@@ -139,6 +139,7 @@ type member struct {
 	turn           uint64    // coordinator.turns when it joined or last got records; the lowest is served first
 	stalled        bool      // as in lease.Taker
 	isOpen         bool      // it is in memberLists.open
+	isUninformed   bool      // it was not yet told that there are no records
 }
 
 // canReceive reports whether the member can get records now.

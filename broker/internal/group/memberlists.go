@@ -15,8 +15,11 @@ type memberLists struct {
 	// whatever can give a member room must call reopenLocked. Time alone never does.
 	open btree.Tree[uint64, *member]
 
-	suspended  memberList // the members that have a suspendedUntil
-	uninformed memberList // the members that were not yet told that there are no records
+	suspended memberList // the members that have a suspendedUntil
+
+	// uninformed has the members with isUninformed that may be idle. As with open, those that are busy leave it until
+	// reopenLocked is called.
+	uninformed memberList
 }
 
 // addMemberLocked adds a member, in the place of any other of that name. It gets the last turn.
@@ -26,7 +29,7 @@ func (c *coordinator) addMemberLocked(m *member) {
 	}
 
 	c.members[m.Name] = m
-	c.lists.uninformed.pushBack(m)
+	m.isUninformed = true
 	c.endTurnLocked(m)
 }
 
@@ -47,9 +50,17 @@ func (c *coordinator) endTurnLocked(m *member) {
 
 // reopenLocked lets searches visit a member again, if it is still in the group. It keeps its turn.
 func (c *coordinator) reopenLocked(name lease.Member) {
-	if m := c.members[name]; m != nil && !m.isOpen {
+	m := c.members[name]
+	if m == nil {
+		return
+	}
+
+	if !m.isOpen {
 		m.isOpen = true
 		btree.Set(&c.lists.open, m.turn, m)
+	}
+	if m.isUninformed {
+		c.lists.uninformed.pushBack(m)
 	}
 }
 

@@ -104,7 +104,8 @@ type Table struct {
 	held           offsetmap.Map[heldRecord]
 	earliestExpiry time.Time // No lease expires before this time. It is zero if none can expire.
 	holders        map[Member]*holder
-	interrupted    []Ended // see TakeInterrupted
+	isolated       map[*holder]bool // the holders that may have an isolatedUntil; Due removes the others
+	interrupted    []Ended          // see TakeInterrupted
 
 	lastDelivery map[Record]delivery // for each retry and suspect; its member may still settle it late
 	recheckAt    time.Time           // a time for Due that the tops of the heaps do not show
@@ -127,7 +128,7 @@ type Table struct {
 // other.
 func New(ackWait time.Duration, maxInFlight int) *Table {
 	return &Table{ackWait: ackWait, maxInFlight: maxInFlight, ranks: []*rank{{}}, holders: map[Member]*holder{},
-		lastDelivery: map[Record]delivery{}, refused: map[Record]time.Duration{},
+		lastDelivery: map[Record]delivery{}, refused: map[Record]time.Duration{}, isolated: map[*holder]bool{},
 		OnRoom: func(Member) {}, SpareBytes: math.MaxInt, Counted: func(_ Record, number uint64) uint64 { return number }}
 }
 

@@ -154,6 +154,7 @@ func (t *takeCall) takeSuspect(from *retryQueue, w waitingRecord, attempt uint64
 		h.suspect = true
 		h.alone = true
 		t.holder.isolatedUntil = t.now.Add(wait)
+		t.isolated[t.holder] = true
 	}
 	t.Room = 0
 }
@@ -374,8 +375,11 @@ func (t *Table) Due(now time.Time) (due time.Time) {
 		}
 	}
 
-	for _, h := range t.holders {
+	for h := range t.isolated {
 		consider(h.isolatedUntil)
+		if !h.isolatedUntil.After(now) {
+			delete(t.isolated, h)
+		}
 	}
 
 	consider(t.recheckAt)
