@@ -33,8 +33,8 @@ func numberedPublish(principal string, number int, to topic.PartitionID) *produc
 	return c
 }
 
-// TestKeysMatchAModel publishes across an upgrade and many expiries. A second machine is restored from time to time, and
-// must keep the same digest.
+// TestKeysMatchAModel publishes across an upgrade and many expiries. A second machine is restored from time to time,
+// and must keep the same digest.
 func TestKeysMatchAModel(t *testing.T) {
 	suite.Need(t, suite.Check)
 	const steps = 40_000
@@ -147,8 +147,8 @@ func TestCorruptKeyPagesAreRefusedOrStable(t *testing.T) {
 	}
 }
 
-// publishKeys applies 2,000 publishes a second of one identity with 1 GiB of memory, each with a new key. It returns how
-// many were stored before the first refusal.
+// publishKeys applies 2,000 publishes a second of one identity with 1 GiB of memory, each with a new key. It returns
+// how many were stored before the first refusal.
 func publishKeys(l *log, version format.ClusterVersion, duration time.Duration) (stored int) {
 	l.apply(state.Encode(&state.FinalizeUpgrade{Version: version}),
 		state.Encode(&memberstate.SetMemory{Node: "n1", Bytes: 1 << 30}))

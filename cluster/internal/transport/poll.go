@@ -15,8 +15,8 @@ const pollRepeatInterval = 2 * time.Second
 // CommitTimeout would also delay the retry after each failed request.
 //
 // Raft counts a response as contact, so the filter repeats one only while the node responds to everything else. Once a
-// heartbeat is outstanding or has failed, polls are sent again. The leader's lease thus outlasts the node's last real
-// response by at most one heartbeat interval more than it would. Progress, on which reads rely, sees only real responses.
+// heartbeat is outstanding or has failed, polls are sent again. So the lease of a leader that is cut off lasts at most
+// one heartbeat interval longer. Progress, on which reads rely, sees only real responses.
 type pollFilter struct {
 	mu    sync.Mutex
 	nodes map[raft.ServerID]*polledNode // Guarded by mu. Entries are never deleted.

@@ -35,7 +35,11 @@ func cliFrontEnd(s *site, binary string) frontEnd {
 		return bytes.Count(text, []byte("\n"))
 	}
 
-	lines := func(items int) []byte { return bytes.Join(bodies[:items], []byte("\n")) }
+	publish := func(flags ...string) operation {
+		return func(_ *site, name string, items int) {
+			run(bytes.Join(bodies[:items], []byte("\n")), append([]string{"pub", name, "--lines"}, flags...)...)
+		}
+	}
 	read := func(pattern string, items int) {
 		s.want("records", run(nil, "sub", pattern, "--from", "earliest", "--stop-at-end", "-o", "jsonl"), items)
 	}
@@ -45,8 +49,8 @@ func cliFrontEnd(s *site, binary string) frontEnd {
 	list := func(items int, args ...string) { s.want("rows", run(nil, args...), items) }
 
 	return frontEnd{name: "cli", cpuTime: func() time.Duration { return used }, operations: map[string]operation{
-		"publish":               func(_ *site, name string, items int) { run(lines(items), "pub", name, "--lines") },
-		"schedule":              func(_ *site, name string, items int) { run(lines(items), "pub", name, "--lines", "--delay", "1h") },
+		"publish":               publish(),
+		"schedule":              publish("--delay", "1h"),
 		"list-scheduled":        func(_ *site, _ string, items int) { list(items, "schedule", "ls") },
 		"read":                  func(_ *site, name string, items int) { read(name, items) },
 		"read-pattern":          func(_ *site, name string, items int) { read(name+".*", items) },

@@ -3,9 +3,9 @@
 //
 //	go test -C test/kafkaclients ./interfaces -bench Features -benchtime 3x -timeout 0
 //
-// The names are Features/FEATURE/INTERFACE/SIZE. It reports the CPU time of one node and of the client, and the traffic,
-// for each item. The libraries run in the programs of test/clients, whose JSON counts as the client's time. The traffic
-// is that of the whole loopback interface, so use a network namespace if the machine has other work.
+// The names are Features/FEATURE/INTERFACE/SIZE. For each item, it reports the CPU time of one node and of the client,
+// the traffic and the stored bytes. The libraries run in the programs of test/clients, whose JSON counts as the
+// client's time. The traffic is that of the whole loopback interface, so use a network namespace on a busy machine.
 //
 // This package is not part of the promised API, and may change in any release.
 package interfaces
