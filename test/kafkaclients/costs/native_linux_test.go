@@ -1,4 +1,4 @@
-package interfaces
+package costs
 
 import "github.com/waxwing-mq/waxwing/client"
 
