@@ -53,7 +53,7 @@ func (s *costSite) cpuTime(ids ...string) (sum time.Duration) {
 // record returns 256 bytes that cannot be compressed.
 func (s *costSite) record() client.Record {
 	body := make([]byte, 256)
-	s.random.Read(body)
+	_, _ = s.random.Read(body) // ChaCha8 returns no error.
 	return client.Record{Body: body}
 }
 
