@@ -36,7 +36,11 @@ func zstdOrders(t *testing.T, from, count int) []byte {
 	for i := range records {
 		records[i].TimestampDelta64 = int64(i)
 	}
+	return currentZstdBatch(t, records)
+}
 
+// currentZstdBatch is zstdBatch with the current time.
+func currentZstdBatch(t *testing.T, records []kmsg.Record) []byte {
 	var b kmsg.RecordBatch
 	must(t, b.ReadFrom(zstdBatch(records...)))
 	b.FirstTimestamp = time.Now().UnixMilli()
@@ -116,7 +120,7 @@ func TestConsumerGetsTheProducersBatches(t *testing.T) {
 func TestFetchIsBoundedAfterDecompression(t *testing.T) {
 	withScene(t, brokertest.Options{}, func(t *testing.T, s *scene) {
 		for range 20 {
-			produce(s.kafka, "t", zstdBatch(values(10, 100_000)...))
+			produce(s.kafka, "t", currentZstdBatch(t, values(10, 100_000)))
 		}
 
 		p := fetch(t, s.kafka, "t", 0)
