@@ -1,0 +1,101 @@
+package io.github.waxwingmq.client;
+
+import io.github.waxwingmq.client.internal.Threads;
+import java.util.Queue;
+import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.CountDownLatch;
+import java.util.concurrent.Executor;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
+import java.util.concurrent.RejectedExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicReference;
+import org.jspecify.annotations.Nullable;
+import org.slf4j.Logger;
+import org.slf4j.LoggerFactory;
+
+/**
+ * Runs the application's callbacks, so that they never hold up a connection. One thread runs them in order. If one
+ * blocks, for example by waiting for another publish, a further thread takes over the rest.
+ */
+final class Callbacks implements Executor {
+    private static final Logger LOG = LoggerFactory.getLogger(WaxwingClient.class);
+
+    private static final long IDLE_WAIT_SECONDS = 5;
+
+    private final ExecutorService threads = Executors.newCachedThreadPool(Threads.daemons("waxwing-callback"));
+    private final Queue<Runnable> tasks = new ConcurrentLinkedQueue<>();
+
+    /** Identifies the drainer that may take tasks. It is null while there is none. */
+    private final AtomicReference<@Nullable Object> turn = new AtomicReference<>();
+
+    /** Guarded by the link's lock. */
+    private @Nullable Runnable headAtLastTick;
+
+    @Override
+    public void execute(Runnable task) {
+        tasks.add(task);
+        startUnlessTaken(null);
+    }
+
+    /** Called at each tick. If the same task is still waiting, the one before it has blocked for a whole tick. */
+    void bypassIfBlocked() {
+        Runnable head = tasks.peek();
+        if (head != null && head == headAtLastTick) {
+            startUnlessTaken(turn.get());
+        }
+        headAtLastTick = head;
+    }
+
+    /** Waits until the tasks so far have run. It gives up if the application blocks them all. */
+    void awaitIdle() throws InterruptedException {
+        CountDownLatch reached = new CountDownLatch(1);
+        execute(reached::countDown);
+        if (!reached.await(IDLE_WAIT_SECONDS, TimeUnit.SECONDS)) {
+            LOG.warn("callbacks are still running while the client closes");
+        }
+    }
+
+    /** Later tasks run in their caller's thread. */
+    void shutdown() {
+        threads.shutdown();
+    }
+
+    private void startUnlessTaken(@Nullable Object expected) {
+        if (turn.get() != expected) {
+            return;
+        }
+
+        Object own = new Object();
+        if (turn.compareAndSet(expected, own)) {
+            try {
+                threads.execute(() -> drain(own));
+            } catch (RejectedExecutionException closed) {
+                drain(own);
+            }
+        }
+    }
+
+    private void drain(Object own) {
+        while (turn.get() == own) {
+            Runnable task = tasks.poll();
+            if (task != null) {
+                run(task);
+                continue;
+            }
+
+            // A task that arrives just before the turn is given up has started no drainer.
+            if (!turn.compareAndSet(own, null) || tasks.isEmpty() || !turn.compareAndSet(null, own)) {
+                return;
+            }
+        }
+    }
+
+    private static void run(Runnable task) {
+        try {
+            task.run();
+        } catch (RuntimeException e) {
+            LOG.error("a callback has failed", e);
+        }
+    }
+}

@@ -1,0 +1,32 @@
+package io.github.waxwingmq.client;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.github.waxwingmq.client.testing.TestBroker;
+import java.io.IOException;
+import java.util.ArrayList;
+import java.util.List;
+
+/** Runs the CLI against a test broker, as an operator would. */
+final class Cli {
+    private Cli() {}
+
+    static String run(TestBroker broker, String... arguments) throws IOException, InterruptedException {
+        List<String> command = new ArrayList<>(List.of(TestBroker.binary()));
+        command.addAll(List.of(arguments));
+        ProcessBuilder builder = new ProcessBuilder(command);
+        builder.environment().keySet().removeIf(name -> name.startsWith("WAXWING_"));
+        builder.environment().putAll(broker.environment());
+        builder.environment().put("WAXWING_TIMEOUT", "2m");
+
+        Process process = builder.start();
+        process.getOutputStream().close();
+        String output = new String(process.getInputStream().readAllBytes(), UTF_8);
+        String errors = new String(process.getErrorStream().readAllBytes(), UTF_8);
+        assertThat(process.waitFor())
+                .as("the exit code of waxwing %s: %s", arguments[0], errors)
+                .isZero();
+        return output.strip();
+    }
+}
