@@ -188,7 +188,11 @@ func failDeliveries(s *scene) {
 		}
 
 		awaitLog("out of ink")
-		if l.Name != "go" { // An error of Go has no stack.
+		switch l.Name {
+		case "go": // An error of Go has no stack.
+		case "java":
+			awaitLog("(Program.java:")
+		default:
 			awaitLog("/program.")
 		}
 

@@ -1,6 +1,7 @@
 package clients
 
 import (
+	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
@@ -31,6 +32,23 @@ func Foreign(t testing.TB) []Language {
 		{"python", []string{python + ".venv/bin/python", python + "tests/program.py"}},
 		{"typescript", []string{"node", typescript + "test/program.mjs"}},
 	}
+}
+
+// Java builds the Java library and its program. Only the first time needs a network.
+func Java(t testing.TB) Language {
+	t.Helper()
+	run(t, root(t)+"/client/java/check", "--install")
+
+	target := root(t) + "/client/java/client/target/"
+	jars, err := os.ReadFile(target + "classpath")
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	// The suite starts hundreds of short-lived JVMs, which would otherwise spend most of their time compiling.
+	return Language{"java", []string{"java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData",
+		"--enable-native-access=ALL-UNNAMED", "--sun-misc-unsafe-memory-access=allow",
+		"-cp", target + "classes:" + target + "test-classes:" + string(jars), "io.github.waxwingmq.client.suite.Program"}}
 }
 
 // BlockingPython is the Python program with the blocking client. Foreign installs it.

@@ -21,7 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
 
-var enabled = flag.Bool("clients", false, "run TestClients, which needs Python and Node")
+var enabled = flag.Bool("clients", false, "run TestClients, which needs Python, Node, Java and Maven")
 
 // patience is how long a test may take. What has not happened by then is stuck.
 const patience = 5 * time.Minute
@@ -102,7 +102,7 @@ type suite struct {
 
 func newSuite(t *testing.T) *suite {
 	s := &suite{binary: processtest.Build(t), languages: append([]clients.Language{clients.Go(t)}, clients.Foreign(t)...)}
-	s.languages = append(s.languages, clients.BlockingPython(t))
+	s.languages = append(s.languages, clients.BlockingPython(t), clients.Java(t))
 	s.cluster = processtest.New(t, processtest.Options{Nodes: 3, HTTPS: true, Binary: s.binary})
 	issuer, passphrase := s.cluster.File("issuer.pem"), s.cluster.File("passphrase")
 	if err := s.cluster.Authority.ExportFile(issuer, passphrase); err != nil {
