@@ -8,6 +8,8 @@
 
   <modules>
     <module>client</module>
+    <module>starter</module>
+    <module>starter-test</module>
   </modules>
 
   <properties>

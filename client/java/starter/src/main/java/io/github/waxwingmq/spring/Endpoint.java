@@ -1,0 +1,12 @@
+package io.github.waxwingmq.spring;
+
+import io.github.waxwingmq.client.WaxwingClient;
+import io.github.waxwingmq.client.Worker;
+import java.util.function.Function;
+
+/**
+ * A listener or a responder that can be started.
+ *
+ * @param description such as "the listener of group billing"
+ */
+record Endpoint(String description, Function<WaxwingClient, Worker> start) {}
