@@ -6,7 +6,7 @@
     <version>${revision}</version>
   </parent>
   <artifactId>waxwing-spring-boot-starter-test</artifactId>
-  <description>Tests the starter as an application uses it: with Spring Boot 4, or with 3.5 after -Dboot3.</description>
+  <description>Tests the starter in applications: with Spring Boot 4, or with 3.5 after -Dboot3.</description>
 
   <properties>
     <module.name>io.github.waxwingmq.spring.test</module.name>

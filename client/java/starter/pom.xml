@@ -6,7 +6,7 @@
     <version>${revision}</version>
   </parent>
   <artifactId>waxwing-spring-boot-starter</artifactId>
-  <description>Listeners, responders and a template for the Waxwing message broker, for Spring Boot 3.5 and 4.</description>
+  <description>Listeners, responders and a template for Waxwing, for Spring Boot 3.5 and 4.</description>
 
   <properties>
     <module.name>io.github.waxwingmq.spring</module.name>

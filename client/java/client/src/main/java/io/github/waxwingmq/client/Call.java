@@ -3,7 +3,6 @@ package io.github.waxwingmq.client;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
-import java.util.concurrent.Future;
 import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
@@ -55,8 +54,8 @@ final class Call<T extends @Nullable Object> implements Link.User {
     void start(long timeoutNanos, Runnable firstStep) {
         step(() -> {
             link.hold(this);
-            Future<?> timer = link.after(timeoutNanos, this::timeOut);
-            onEnd(() -> timer.cancel(false));
+            Link.Timer timer = link.after(timeoutNanos, this::timeOut);
+            onEnd(() -> timer.cancel());
             firstStep.run();
         });
     }

@@ -18,6 +18,7 @@ import org.slf4j.LoggerFactory;
  * Runs the application's callbacks, so that they never hold up a connection. One thread runs them in order. If one
  * blocks, for example by waiting for another publish, a further thread takes over the rest.
  */
+@SuppressWarnings("ReferenceEquality") // Tasks and turns are told apart by identity.
 final class Callbacks implements Executor {
     private static final Logger LOG = LoggerFactory.getLogger(WaxwingClient.class);
 

@@ -7,7 +7,6 @@ import java.util.Collections;
 import java.util.Deque;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
-import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import java.util.function.UnaryOperator;
 import org.jspecify.annotations.Nullable;
@@ -40,7 +39,7 @@ final class Fetcher extends Member<Job> implements GroupConsumer {
         long waitNanos = Math.max(Arguments.waitTime("the wait", wait).toNanos(), WAIT_NANOS_MIN);
         Fetch fetch = new Fetch(Math.min(count, WorkerOptions.CONCURRENCY_MAX));
 
-        Future<?> timer = link.lockedGet(() -> {
+        Link.Timer timer = link.lockedGet(() -> {
             checkOpen(error -> error.during(operation));
             fetches.add(fetch);
             dispatch();
@@ -59,7 +58,7 @@ final class Fetcher extends Member<Job> implements GroupConsumer {
                 }
             });
         } finally {
-            timer.cancel(false);
+            timer.cancel();
         }
     }
 

@@ -9,7 +9,7 @@ import java.util.List;
  * A group's settings and progress. {@link GroupSettings} explains the settings; a limit of zero means none.
  *
  * @param positions empty in a list of groups
- * @param lag measured only by {@link Groups#describe} and {@link Groups#list}, like {@code members} and {@code inFlight}
+ * @param lag measured only by {@link Groups#describe} and {@link Groups#list}, like the next two
  * @param inFlight the records that members hold
  * @param retries the failed and postponed records that wait; counted only by {@link Groups#describe}
  */

@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.Objects;
 import java.util.Set;
 import java.util.stream.Stream;
+import java.util.stream.StreamSupport;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -127,7 +128,7 @@ public final class Groups {
      * caller may not consume all topics of the group, it throws {@code DENIED} after the last visible record.
      */
     public Stream<DeadRecord> listDead(String name) {
-        return java.util.stream.StreamSupport.stream(new DeadPages(management, name), false);
+        return StreamSupport.stream(new DeadPages(management, name), false);
     }
 
     /** Delivers dead records again, to this group only and from attempt 1. Returns how many were still dead. */

@@ -9,6 +9,7 @@ import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
+import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.Condition;
 import java.util.concurrent.locks.ReentrantLock;
@@ -44,6 +45,11 @@ final class Link {
         void end(WaxwingException reason);
     }
 
+    /** A scheduled action. After a cancellation it may still run, if it already waits for the lock. */
+    interface Timer {
+        void cancel();
+    }
+
     final ReentrantLock lock = new ReentrantLock();
     final Callbacks callbacks = new Callbacks();
     final Duration timeout;
@@ -73,7 +79,7 @@ final class Link {
                 new Connector(this, settings, servers, new Dialer(settings, servers, options.name, options.worker));
 
         timer.setRemoveOnCancelPolicy(true);
-        timer.setRejectedExecutionHandler(new java.util.concurrent.ThreadPoolExecutor.DiscardPolicy());
+        timer.setRejectedExecutionHandler(new ThreadPoolExecutor.DiscardPolicy());
     }
 
     /** Takes the lock. */
@@ -96,13 +102,15 @@ final class Link {
         }
     }
 
-    /** Runs an action under the lock after a delay. A canceled action may still run if it already waits for the lock. */
-    Future<?> after(long nanos, Runnable action) {
-        return timer.schedule(() -> runTimed(action), nanos, TimeUnit.NANOSECONDS);
+    /** Runs an action under the lock after a delay. */
+    Timer after(long nanos, Runnable action) {
+        Future<?> scheduled = timer.schedule(() -> runTimed(action), nanos, TimeUnit.NANOSECONDS);
+        return () -> scheduled.cancel(false);
     }
 
-    Future<?> every(long nanos, Runnable action) {
-        return timer.scheduleWithFixedDelay(() -> runTimed(action), nanos, nanos, TimeUnit.NANOSECONDS);
+    Timer every(long nanos, Runnable action) {
+        Future<?> scheduled = timer.scheduleWithFixedDelay(() -> runTimed(action), nanos, nanos, TimeUnit.NANOSECONDS);
+        return () -> scheduled.cancel(false);
     }
 
     /** The executor would hide an exception, and silently end a periodic action. */

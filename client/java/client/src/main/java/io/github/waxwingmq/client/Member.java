@@ -10,7 +10,6 @@ import java.util.Deque;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.Future;
 import java.util.concurrent.TimeUnit;
 import org.jspecify.annotations.Nullable;
 
@@ -62,7 +61,7 @@ abstract class Member<D extends Delivery> extends Registration {
     private long epoch;
 
     private long ackWaitNanos;
-    private @Nullable Future<?> leaseTimer;
+    private Link.@Nullable Timer leaseTimer;
     private long extendAt = System.nanoTime();
     private long detachedAt = System.nanoTime();
 
@@ -208,7 +207,7 @@ abstract class Member<D extends Delivery> extends Registration {
         ackWaitNanos = nanos;
         extendAt = System.nanoTime() + nanos / 4;
         if (leaseTimer != null) {
-            leaseTimer.cancel(false);
+            leaseTimer.cancel();
         }
         leaseTimer = link.every(
                 Math.max(Math.min(nanos / 6, TimeUnit.MILLISECONDS.toNanos(Link.TICK_MILLIS)), 1), this::watchLeases);
@@ -399,7 +398,11 @@ abstract class Member<D extends Delivery> extends Registration {
             return;
         }
 
-        // If the member has registered again meanwhile, it leaves again once that is accepted.
+        // A member that registers again meanwhile leaves once that is accepted.
+        if (!accepted) {
+            return;
+        }
+
         long own = sub;
         phase = Phase.LEAVING;
         connection.ask(farewell(), () -> {
@@ -418,7 +421,7 @@ abstract class Member<D extends Delivery> extends Registration {
         }
 
         if (leaseTimer != null) {
-            leaseTimer.cancel(false);
+            leaseTimer.cancel();
         }
         running.values().forEach(Work::cancel);
         running.clear();

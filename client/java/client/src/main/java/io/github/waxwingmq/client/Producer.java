@@ -346,7 +346,7 @@ final class Producer implements Link.User {
         }
     }
 
-    /** Fails only the records that the broker names, because the others may have other callers. False if it names none. */
+    /** Fails only the records that the broker names, since others may have other callers. False if it names none. */
     private boolean failBlamedRecords(Batch batch, List<Frames.RefusedRecords> refused) {
         TopicQueue topic = batch.topic();
         List<Entry> entries = batch.entries;

@@ -2,15 +2,14 @@ package io.github.waxwingmq.client;
 
 import java.util.Collections;
 import java.util.Map;
-import java.util.TreeMap;
 
 /** Some records of a {@link PublishSet} have failed. All others are stored. The code is that of the first failure. */
 public final class PublishSetException extends WaxwingException {
     private static final long serialVersionUID = 1;
 
-    private final TreeMap<Long, WaxwingException> failures;
+    private final Map<Long, WaxwingException> failures;
 
-    PublishSetException(TreeMap<Long, WaxwingException> failures, WaxwingException first) {
+    PublishSetException(Map<Long, WaxwingException> failures, WaxwingException first) {
         super(
                 first.code(),
                 failures.size() + " records of the set have failed; the first: " + first.getMessage(),

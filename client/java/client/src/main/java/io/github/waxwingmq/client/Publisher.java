@@ -15,8 +15,6 @@ final class Publisher {
     /** The protocol's limit. */
     private static final Duration REQUEST_TIMEOUT_MAX = Duration.ofMinutes(5);
 
-    private static final Consumer<WaxwingException> ALREADY_ENDED = reason -> {};
-
     private final Link link;
     private final PublishBuffer buffer;
     private final Producer producer;
@@ -79,7 +77,7 @@ final class Publisher {
                 || record.idempotencyKey != null
                 || record.content.ttlMillis() != 0) {
             throw new IllegalArgumentException(
-                    "a request is not stored, so it cannot have a partition, a ttl, an expected offset or an idempotency key");
+                    "a request cannot have a partition, a ttl, an expected offset or an idempotency key");
         }
 
         Spans spans = new Spans(tracer, List.of(record));
@@ -139,7 +137,7 @@ final class Publisher {
             return producer.publish(part, deadline, completion);
         } catch (WaxwingException e) {
             completion.fail(e.duringWrite("publish to " + part.topic(), false));
-            return ALREADY_ENDED;
+            return reason -> {};
         } finally {
             link.lock.unlock();
         }

@@ -5,7 +5,6 @@ import static java.util.Objects.requireNonNull;
 import java.util.HashSet;
 import java.util.Set;
 import java.util.concurrent.Executor;
-import java.util.concurrent.Future;
 import org.jspecify.annotations.Nullable;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -113,7 +112,7 @@ final class Responder extends Registration implements Worker {
         task.connection.hold();
 
         long limitNanos = Math.min(task.frame.request().timeout().toNanos(), options.timeLimit.toNanos());
-        Future<?> timer = link.after(limitNanos, task::cancel);
+        Link.Timer timer = link.after(limitNanos, task::cancel);
         threads.execute(() -> {
             link.locked(() -> {
                 task.thread = Thread.currentThread();
@@ -123,7 +122,7 @@ final class Responder extends Registration implements Worker {
             });
 
             Outbound response = handle(task);
-            timer.cancel(false);
+            timer.cancel();
 
             link.locked(() -> {
                 task.thread = null;

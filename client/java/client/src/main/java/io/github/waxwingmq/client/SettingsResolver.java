@@ -1,6 +1,7 @@
 package io.github.waxwingmq.client;
 
 import io.github.waxwingmq.client.internal.Pem;
+import java.io.File;
 import java.nio.file.Path;
 import java.util.Arrays;
 import java.util.List;
@@ -58,7 +59,7 @@ final class SettingsResolver {
             boolean conflicts = builder.certificate != null || builder.key != null || builder.enrollmentToken != null;
             if (conflicts || Boolean.TRUE.equals(builder.renew)) {
                 throw Settings.invalid(
-                        "a token file replaces the certificate, the key, the enrollment token and renewal; set only one way");
+                        "with a token file, do not set a certificate, a key, an enrollment token or renewal");
             }
             return new Settings(
                     servers,
@@ -85,7 +86,7 @@ final class SettingsResolver {
         boolean renew = builder.renew != null ? builder.renew : token != null || contextRenews;
         if ((renew || token != null) && (certificate.file() == null || key.file() == null || roots.file() == null)) {
             throw Settings.invalid(
-                    "enrollment and renewal write the certificate, the key and the roots; name files instead of PEM text");
+                    "enrollment and renewal need files for the certificate, key and roots, not PEM text");
         }
         return new Settings(
                 servers, certificate, key, roots, serverName, trustDomain, anyKeyMode, discovery, renew, token, null);
@@ -104,7 +105,7 @@ final class SettingsResolver {
                 && !context.get("server").isEmpty();
         if (bothNamed && !parseServers(context.get("server")).containsAll(servers)) {
             LOG.warn(
-                    "WAXWING_SERVER names {}, which is used, but the context {} of WAXWING_CONTEXT has other servers; unset one of them",
+                    "using {} from WAXWING_SERVER, although WAXWING_CONTEXT={} has other servers; unset one",
                     list,
                     variable("context"));
         }
@@ -135,7 +136,7 @@ final class SettingsResolver {
 
         // A secret in another encoding would be taken for a file name, and the error about that file would reveal it.
         boolean looksLikeFile = value.length() < 12 || value.matches(".*\\.(key|pem|crt)");
-        if (!looksLikeFile && builder.enrollmentToken == null && !new java.io.File(value).exists()) {
+        if (!looksLikeFile && builder.enrollmentToken == null && !new File(value).exists()) {
             throw Settings.invalid(
                     "the setting " + name + " is neither a file nor PEM text; if it is base64, decode it");
         }

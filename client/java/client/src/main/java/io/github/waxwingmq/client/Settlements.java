@@ -164,7 +164,7 @@ final class Settlements {
         }
     }
 
-    /** A release that was sent is left out: its record may come again with the same number, and a repeat would hit it. */
+    /** A sent release is left out: its record may come again with the same number, and a repeat would hit it. */
     private List<Item> unconfirmed() {
         List<Item> items = new ArrayList<>();
         inFlight.forEach(frame ->

@@ -125,7 +125,7 @@ final class SingleWrites {
         return List.of(acks);
     }
 
-    /** The key, digest, partition and memo follow "Idempotency keys" in PROTOCOL.md, so a repeat may come over HTTPS. */
+    /** Key, digest, partition and memo follow "Idempotency keys" in PROTOCOL.md, so a repeat may come over HTTPS. */
     void keyed(Call<Ack> call, Part part) {
         byte[] key = hash("1", requireNonNull(part.idempotencyKey()).getBytes(UTF_8));
         byte[] digest = hash(part.topic() + " " + part.partition(), part.digested());

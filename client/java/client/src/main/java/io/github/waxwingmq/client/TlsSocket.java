@@ -9,6 +9,7 @@ import java.io.InputStream;
 import java.io.OutputStream;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
+import java.net.Proxy;
 import java.net.Socket;
 import java.net.UnknownHostException;
 import java.nio.ByteBuffer;
@@ -20,6 +21,7 @@ import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.atomic.AtomicBoolean;
 import javax.net.ssl.SNIHostName;
+import javax.net.ssl.SNIServerName;
 import javax.net.ssl.SSLContext;
 import javax.net.ssl.SSLException;
 import javax.net.ssl.SSLParameters;
@@ -36,7 +38,7 @@ final class TlsSocket implements AutoCloseable {
     private static final String ALERT = "Received fatal alert";
     private static final String WRONG_PROTOCOL = "no_application_protocol";
 
-    private final Socket tcp = new Socket(java.net.Proxy.NO_PROXY);
+    private final Socket tcp = new Socket(Proxy.NO_PROXY);
     private final AtomicBoolean heard = new AtomicBoolean();
     private InputStream in = InputStream.nullInputStream();
     private OutputStream out = OutputStream.nullOutputStream();
@@ -74,7 +76,7 @@ final class TlsSocket implements AutoCloseable {
         out = new BufferedOutputStream(tls.getOutputStream(), BUFFER_BYTES);
     }
 
-    private static List<javax.net.ssl.SNIServerName> sniOf(String serverName) {
+    private static List<SNIServerName> sniOf(String serverName) {
         try {
             return BrokerVerifier.isHostName(serverName) ? List.of(new SNIHostName(serverName)) : List.of();
         } catch (IllegalArgumentException e) {

@@ -132,7 +132,7 @@ final class TokenExchange implements CredentialSource, Renewal {
         }
     }
 
-    /** Returns the CA file's text. New content replaces the roots from the broker, so the platform has the last word. */
+    /** Returns the CA file's text. New content replaces the roots from the broker, so the platform decides. */
     private String reloadRoots() {
         Held present = held;
         String configured = FileCredentials.readCertificates(settings.roots(), null);

@@ -72,7 +72,7 @@ final class TopicQueue {
         }
     }
 
-    private record Numbers(ProducerId producer, long epoch, long sequence) {}
+    record Numbers(ProducerId producer, long epoch, long sequence) {}
 
     final String name;
     final String operation;

@@ -3,6 +3,8 @@ package io.github.waxwingmq.client;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import java.nio.ByteBuffer;
+import java.nio.CharBuffer;
+import java.nio.charset.CodingErrorAction;
 import java.time.Duration;
 import org.jspecify.annotations.Nullable;
 
@@ -49,9 +51,7 @@ record Verdict(int op, @Nullable Duration delay, String reason) {
     /** Cuts a reason to the protocol's limit, between characters. */
     static String shorten(String reason) {
         ByteBuffer bytes = ByteBuffer.allocate(REASON_BYTES_MAX);
-        UTF_8.newEncoder()
-                .onMalformedInput(java.nio.charset.CodingErrorAction.REPLACE)
-                .encode(java.nio.CharBuffer.wrap(reason), bytes, true);
+        UTF_8.newEncoder().onMalformedInput(CodingErrorAction.REPLACE).encode(CharBuffer.wrap(reason), bytes, true);
         return new String(bytes.array(), 0, bytes.position(), UTF_8);
     }
 

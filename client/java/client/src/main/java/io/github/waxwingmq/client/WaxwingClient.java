@@ -71,7 +71,7 @@ public final class WaxwingClient implements AutoCloseable {
         return Optional.ofNullable(link.connectionOrNull()).map(connection -> connection.info);
     }
 
-    /** Checks within 2 s that the client reaches a cluster with a majority. It needs no permission, and never throws. */
+    /** Checks within 2 s that the client reaches a cluster with a majority. It needs no permission. */
     public Health health() {
         try {
             // A linearizable read needs a majority. No name sorts after "~", so the list is empty and costs nothing.

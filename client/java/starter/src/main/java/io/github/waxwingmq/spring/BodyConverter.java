@@ -1,5 +1,6 @@
 package io.github.waxwingmq.spring;
 
+import io.github.waxwingmq.client.RejectException;
 import java.lang.reflect.Type;
 import org.jspecify.annotations.Nullable;
 

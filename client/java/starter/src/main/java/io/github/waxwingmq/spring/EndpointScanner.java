@@ -16,6 +16,7 @@ import org.slf4j.LoggerFactory;
 import org.springframework.aop.framework.autoproxy.AutoProxyUtils;
 import org.springframework.aop.scope.ScopedProxyUtils;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
+import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.convert.DurationStyle;
 import org.springframework.core.MethodIntrospector;
 import org.springframework.core.annotation.AnnotatedElementUtils;
@@ -108,7 +109,7 @@ final class EndpointScanner {
     }
 
     private WorkerOptions optionsOf(int concurrency) {
-        Duration timeout = org.springframework.boot.context.properties.bind.Binder.get(environment)
+        Duration timeout = Binder.get(environment)
                 .bind("spring.lifecycle.timeout-per-shutdown-phase", Duration.class)
                 .orElse(DEFAULT_SHUTDOWN_TIMEOUT);
         Duration reserve = Collections.min(List.of(HAND_BACK_TIME, timeout.dividedBy(2)));

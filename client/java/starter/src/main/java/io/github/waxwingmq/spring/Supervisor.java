@@ -11,6 +11,7 @@ import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.ConcurrentLinkedQueue;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
 import org.jspecify.annotations.Nullable;
@@ -29,6 +30,7 @@ final class Supervisor {
     private final WaxwingClient client;
     private final List<Endpoint> endpoints;
     private final Thread thread = new Thread(this::run, "waxwing-listeners");
+    private final CountDownLatch stopping = new CountDownLatch(1);
     private final CompletableFuture<@Nullable Void> stopped = new CompletableFuture<>();
 
     /** The declarations that have not succeeded yet, in their order. */
@@ -69,6 +71,8 @@ final class Supervisor {
 
     /** Returns a future that completes when all workers have stopped. */
     CompletableFuture<@Nullable Void> stop() {
+        // The interrupt ends a call that waits for a broker.
+        stopping.countDown();
         thread.interrupt();
         return stopped;
     }
@@ -96,13 +100,13 @@ final class Supervisor {
 
     private void run() {
         try {
-            while (true) {
-                TimeUnit.SECONDS.sleep(RETRY_SECONDS);
+            while (!stopping.await(RETRY_SECONDS, TimeUnit.SECONDS)) {
                 repair();
             }
-        } catch (InterruptedException stopping) {
-            stopWorkers();
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
         } finally {
+            stopWorkers();
             stopped.complete(null);
         }
     }
@@ -114,7 +118,7 @@ final class Supervisor {
         }
 
         boolean complete = true;
-        for (int i = 0; i < endpoints.size() && !Thread.currentThread().isInterrupted(); i++) {
+        for (int i = 0; i < endpoints.size() && stopping.getCount() > 0; i++) {
             int index = i;
             if (!isRunning(index)) {
                 complete &= attempt(() -> startEndpoint(index));
@@ -137,7 +141,7 @@ final class Supervisor {
 
     private void report(RuntimeException failure) {
         String text = String.valueOf(failure.getMessage());
-        if (!text.equals(lastFailure) && !Thread.currentThread().isInterrupted()) {
+        if (!text.equals(lastFailure) && stopping.getCount() > 0) {
             LOG.warn("{}; trying again every {} s", text, RETRY_SECONDS);
         }
         lastFailure = text;

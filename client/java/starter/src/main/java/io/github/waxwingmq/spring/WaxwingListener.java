@@ -22,8 +22,8 @@ import java.lang.annotation.Target;
  * String} gets the body as it is. Any other type is read from JSON, with the application's mapper.
  *
  * <p>Returning acknowledges the record, and an exception retries it. {@link RetryException}, {@link PostponeException}
- * and {@link RejectException} choose other outcomes. A body that cannot be converted is dead at once. So is a tombstone,
- * unless the parameter is nullable.
+ * and {@link RejectException} choose other outcomes. A body that cannot be converted is dead at once. So is a
+ * tombstone, unless the parameter is nullable.
  */
 @Documented
 @Retention(RetentionPolicy.RUNTIME)

@@ -10,8 +10,10 @@ import java.security.KeyPairGenerator;
 import java.security.PrivateKey;
 import java.security.PublicKey;
 import java.security.Signature;
+import java.security.SignatureException;
 import java.security.interfaces.ECPrivateKey;
 import java.security.spec.ECGenParameterSpec;
+import java.security.spec.InvalidKeySpecException;
 import java.security.spec.PKCS8EncodedKeySpec;
 import java.security.spec.X509EncodedKeySpec;
 import java.util.Arrays;
@@ -44,7 +46,7 @@ public final class PrivateKeys {
         try {
             PrivateKey key = factory.generatePrivate(new PKCS8EncodedKeySpec(pkcs8));
             return isPair(key, publicKey) ? Optional.of(key) : Optional.empty();
-        } catch (java.security.spec.InvalidKeySpecException | java.security.SignatureException e) {
+        } catch (InvalidKeySpecException | SignatureException e) {
             return Optional.empty(); // It has another algorithm or size than the certificate's key.
         }
     }

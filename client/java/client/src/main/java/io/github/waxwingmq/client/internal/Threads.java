@@ -13,9 +13,20 @@ public final class Threads {
 
     /** Returns a factory of platform threads. Busy handlers cannot starve those, so they carry I/O and timers. */
     public static ThreadFactory daemons(String name) {
-        return task -> {
-            Thread thread = new Thread(task, name);
+        // These threads serve all callers, so they must not inherit the thread-local values of the first.
+        return withPresentClassLoader(task -> {
+            Thread thread = new Thread(null, task, name, 0, false);
             thread.setDaemon(true);
+            return thread;
+        });
+    }
+
+    /** Handlers and callbacks need the application's class loader, whichever thread happens to start them. */
+    private static ThreadFactory withPresentClassLoader(ThreadFactory factory) {
+        ClassLoader loader = Thread.currentThread().getContextClassLoader();
+        return task -> {
+            Thread thread = factory.newThread(task);
+            thread.setContextClassLoader(loader);
             return thread;
         };
     }
@@ -38,10 +49,11 @@ public final class Threads {
             Class<?> builderType = Class.forName("java.lang.Thread$Builder");
             Object builder = Thread.class.getMethod("ofVirtual").invoke(null);
             builderType.getMethod("name", String.class).invoke(builder, "waxwing-handler");
-            Object factory = builderType.getMethod("factory").invoke(builder);
+            ThreadFactory factory =
+                    (ThreadFactory) builderType.getMethod("factory").invoke(builder);
 
             Method create = Executors.class.getMethod("newThreadPerTaskExecutor", ThreadFactory.class);
-            return (ExecutorService) create.invoke(null, factory);
+            return (ExecutorService) create.invoke(null, withPresentClassLoader(factory));
         } catch (ReflectiveOperationException e) {
             throw new LinkageError("Java " + Runtime.version() + " lacks virtual threads", e);
         }

@@ -33,6 +33,7 @@ import org.jspecify.annotations.Nullable;
 public final class OpenTelemetryTracer implements Tracer {
     private static final TextMapGetter<ReceivedRecord> HEADERS = new TextMapGetter<>() {
         @Override
+        @SuppressWarnings("deprecation") // Earlier releases of the API require it.
         public Iterable<String> keys(ReceivedRecord record) {
             return record.headers().stream().map(Header::name).toList();
         }

@@ -10,6 +10,7 @@ import io.github.waxwingmq.client.internal.Threads;
 import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.UncheckedIOException;
+import java.io.Writer;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.Comparator;
@@ -110,7 +111,7 @@ public final class TestBroker implements AutoCloseable {
         Threads.start("waxwing-test-broker", () -> {
             try (BufferedReader output = process.inputReader(UTF_8)) {
                 line.complete(output.readLine());
-                output.transferTo(java.io.Writer.nullWriter());
+                output.transferTo(Writer.nullWriter());
             } catch (IOException e) {
                 line.complete(null);
             }

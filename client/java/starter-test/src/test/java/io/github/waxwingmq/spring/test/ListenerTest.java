@@ -22,6 +22,8 @@ import io.github.waxwingmq.spring.WaxwingTemplate;
 import io.github.waxwingmq.spring.test.Applications.Billing;
 import java.io.IOException;
 import java.io.InputStream;
+import java.net.URL;
+import java.net.URLClassLoader;
 import java.nio.file.Path;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -220,8 +222,8 @@ class ListenerTest {
                 .getCodeSource()
                 .getLocation()
                 .getPath());
-        try (java.net.URLClassLoader loader = new java.net.URLClassLoader(
-                        new java.net.URL[] {starter.toUri().toURL()}, null);
+        try (URLClassLoader loader =
+                        new URLClassLoader(new URL[] {starter.toUri().toURL()}, null);
                 InputStream metadata = loader.getResourceAsStream("META-INF/spring-configuration-metadata.json")) {
             assertThat(new String(metadata.readAllBytes(), UTF_8))
                     .contains("waxwing.listener.time-limit", "PEM file with the private key.");

@@ -4,6 +4,8 @@ import io.github.waxwingmq.spring.WaxwingListener;
 import io.github.waxwingmq.spring.WaxwingTemplate;
 import java.util.concurrent.CountDownLatch;
 import org.springframework.boot.SpringApplication;
+import org.springframework.context.event.ContextClosedEvent;
+import org.springframework.context.event.EventListener;
 
 /** A process for {@link ShutdownTest}. One job ends only once the shutdown has begun, and the other never does. */
 public class SlowWorker {
@@ -18,7 +20,7 @@ public class SlowWorker {
         SpringApplication.run(new Class<?>[] {Applications.Boot.class, SlowWorker.class}, args);
     }
 
-    @org.springframework.context.event.EventListener(org.springframework.context.event.ContextClosedEvent.class)
+    @EventListener(ContextClosedEvent.class)
     void onClosing() {
         closing.countDown();
     }
