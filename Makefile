@@ -7,14 +7,14 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
-CHECK   := fmt tidy vet lint-go lint-python lint-typescript demo test texts smoke
+CHECK   := fmt tidy vet lint-go lint-python lint-typescript lint-java demo test texts smoke
 FULL    := workflows unused vuln static tls browser modules compose kafka race slow
 FULL    += celery life clients
 NIGHTLY := vuln short race-long slow-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3 vault
 NIGHTLY += shuffled sleepers celery-long soak-long fuzz-long
 
 # These parts of `make full` mostly wait for timeouts, so they run one after the other beside the rest. They must stay
-# together, because they share the tools of Python and Node.
+# together, because they share the tools of Python, Node and Java.
 WAITING := clients celery life
 
 # The tests of the full suite that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
@@ -80,7 +80,7 @@ build: ## the binary, for this machine
 man: ## the man pages and completions
 	$(GO) run ./cmd/internal/man $(VERSION) $(BIN)
 
-LIBRARIES ?= python npm java
+LIBRARIES ?= python npm java kafka
 
 release: ## everything that users install, in dist/; PLATFORMS=linux/amd64 and LIBRARIES= build less
 	rm -rf dist
@@ -135,6 +135,9 @@ lint-python: ## ruff on new Python, and mypy on the library's source
 lint-typescript: ## Biome on new TypeScript and JavaScript, and tsc on the library's source
 	@.ci/lint typescript
 
+lint-java: ## the format of the Java library and its starter, and Error Prone
+	@.ci/lint java
+
 demo: ## the README's first command
 	$(GO) run ./cmd/waxwing demo
 
@@ -182,10 +185,11 @@ modules: report ## the nested modules that have no part of their own
 	$(GO) vet -C test/soak .
 	@failed=0; for m in $(MODULES); do $(call test_module,$$m) || failed=1; done; exit $$failed
 
-clients: report ## the Python and TypeScript libraries: their own tests, and those that they share with Go
+clients: report ## the Python, TypeScript and Java libraries: their own tests, and those that they share with Go
 	$(GO) build -o $(BIN)/waxwing-clients ./cmd/waxwing
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) .ci/step python client/python/check
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) .ci/step typescript client/typescript/check
+	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) .ci/step java client/java/check
 	WAXWING_BINARY=$(abspath $(BIN)/waxwing-clients) $(TEST) -timeout 1h -parallel 4 ./test/clients -clients
 
 celery: ## Celery's workers on three nodes under faults, beside RabbitMQ, and kombu's own tests; ONLY=words selects tests

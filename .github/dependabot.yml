@@ -21,6 +21,8 @@ updates:
       node: { patterns: ["*"] }
   - package-ecosystem: maven
     directories:
+      - /bench/peers/libraries/java
+      - /client/java
       - /contrib/kafka-java
       - /examples/java
       - /test/harness/apachekafka
