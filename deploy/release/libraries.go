@@ -12,7 +12,13 @@ var libraries = map[string]struct{ dir, script string }{
 	"python": {"client/python", `python3 -m pip wheel --quiet --disable-pip-version-check --no-deps -w "$OUT" .`},
 	"npm": {"client/typescript",
 		`npm ci --silent --ignore-scripts --no-audit --no-fund && npm pack --silent --pack-destination "$OUT"`},
-	"java": {"contrib/kafka-java", `mkdir -p src/main/resources/META-INF && cp LICENSE src/main/resources/META-INF &&
+	"java": {"client/java", `for module in client starter; do
+			mkdir -p $module/src/main/resources/META-INF && cp LICENSE $module/src/main/resources/META-INF
+		done
+		mvn -B -q -Prelease -pl client,starter -Dmaven.test.skip -Dproject.build.outputTimestamp="$SOURCE_DATE_EPOCH" \
+			package >&2
+		cp client/target/waxwing-*.jar client/target/*.pom starter/target/waxwing-*.jar starter/target/*.pom "$OUT"`},
+	"kafka": {"contrib/kafka-java", `mkdir -p src/main/resources/META-INF && cp LICENSE src/main/resources/META-INF &&
 		mvn -B -q -Dmaven.test.skip -Dproject.build.outputTimestamp="$SOURCE_DATE_EPOCH" package >&2 &&
 		cp target/waxwing-kafka.jar "$OUT/waxwing-kafka-$VERSION.jar"`},
 }
@@ -21,7 +27,7 @@ var libraries = map[string]struct{ dir, script string }{
 func (r *release) writeLibrary(name string) error {
 	library, ok := libraries[name]
 	if !ok {
-		return fmt.Errorf("there is no library %q; choose among python, npm and java", name)
+		return fmt.Errorf("there is no library %q; choose among python, npm, java and kafka", name)
 	}
 
 	files, err := readTracked(r.version, library.dir)

@@ -24,7 +24,7 @@ func main() {
 	out := flag.String("out", "dist", "folder for the files, from the root; it must be empty or missing")
 	version := flag.String("version", "", "such as v1.2.3; anything else becomes 0.0.0-dev.TIME.COMMIT")
 	platforms := flag.String("platforms", "linux/amd64 linux/arm64 darwin/amd64 darwin/arm64", "OS/ARCH ...")
-	libraries := flag.String("libraries", "", "some of: python npm java")
+	libraries := flag.String("libraries", "", "some of: python npm java kafka")
 	flag.Parse()
 	err := os.Chdir(*root)
 

@@ -44,13 +44,13 @@ const native = "linux/" + runtime.GOARCH
 func TestReleaseIsReproducible(t *testing.T) {
 	need(t, "python3", "npm", "mvn")
 	first, second := t.TempDir(), t.TempDir()
-	shell(t, ".", "go run . -version v1.2.3 -libraries 'python npm java' -out "+first)
+	shell(t, ".", "go run . -version v1.2.3 -libraries 'python npm java kafka' -out "+first)
 	shell(t, "../..", fmt.Sprintf(`umask 077; git clone -q --no-checkout . %[1]s; git -C %[1]s reset -q
 		git ls-files -co --exclude-standard | tar c -T - | tar x --touch --no-same-permissions -C %[1]s
 		cd %[1]s; TZ=Asia/Tokyo GOARM64=v9.0 GOFLAGS="$GOFLAGS -tags=other" make release VERSION=v1.2.3`, second))
 	sums := shell(t, first, "sha256sum --quiet -c SHA256SUMS; cat SHA256SUMS")
-	if again := shell(t, second, "cat dist/SHA256SUMS"); again != sums || strings.Count(sums, "\n") != 17 {
-		t.Errorf("want the same 17 files twice, got\n%s\nand\n%s", sums, again)
+	if again := shell(t, second, "cat dist/SHA256SUMS"); again != sums || strings.Count(sums, "\n") != 25 {
+		t.Errorf("want the same 25 files twice, got\n%s\nand\n%s", sums, again)
 	}
 
 	shell(t, second, "make version VERSION=v1.2.3; .ci/release install")
@@ -73,6 +73,9 @@ func TestReleaseIsReproducible(t *testing.T) {
 			cat v/lib/*/site-packages/waxwing_mq-1.2.3.dist-info/licenses/LICENSE`, "Apache License"},
 		{"npm", `npm install --prefix . ./waxwing-mq-1.2.3.tgz; node -e 'require("waxwing-mq")'
 			cat node_modules/waxwing-mq/LICENSE`, "Apache License"},
+		{"jar", "jar tf waxwing-client-1.2.3.jar", "META-INF/LICENSE"},
+		{"jar", "jar tf waxwing-client-1.2.3-sources.jar", "WaxwingClient.java"},
+		{"jar", "jar tf waxwing-spring-boot-starter-1.2.3-javadoc.jar", "WaxwingListener.html"},
 		{"jar", "jar tf waxwing-kafka-1.2.3.jar", "META-INF/LICENSE"},
 		{"rpm", "rpm -K --nosignature *arm64.rpm; rpm -qp --qf '%{ARCH} %{VERSION}' *arm64.rpm", "aarch64 1.2.3"},
 		{"rpm", "rpm -qpc *amd64.rpm", "/etc/waxwing/waxwing.yaml"},

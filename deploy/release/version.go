@@ -16,6 +16,9 @@ var versionIn = map[string][]string{
 	"client/python/pyproject.toml":        {`(?m)^(version = ")[^"]+`},
 	"client/typescript/package.json":      {npmVersion},
 	"client/typescript/package-lock.json": {npmVersion},
+	"client/java/pom.xml":                 {`(<revision>)[^<]+`},
+	"client/java/README.md":               {`(<version>)[^<]+`, `(waxwing-spring-boot-starter:)[^"]+`},
+	"examples/java/pom.xml":               {`(<waxwing.version>)[^<]+`},
 	"contrib/kafka-java/pom.xml":          {`(?m)^(  <version>)[^<]+`},
 }
 

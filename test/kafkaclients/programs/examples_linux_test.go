@@ -23,8 +23,13 @@ func TestJavaWorkerRetriesAndLeavesDeadLetters(t *testing.T) {
 	suite.Need(t, suite.Full)
 	need(t, apachekafka.Need())
 
-	e := startExample(t, "Java", "pom.xml Worker.java")
-	e.checkWorker("waxwing pub jobs later")
+	install := exec.CommandContext(t.Context(), "mvn", "-B", "-q", "-f", "../../../client/java", "install", "-DskipTests")
+	if out, err := install.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %v\n%s", install, err, out)
+	}
+
+	e := startExample(t, "Java", "pom.xml src")
+	e.checkWorker(`waxwing pub jobs '{"id": "later"}'`)
 }
 
 func TestDotnetServiceRetriesAndLeavesDeadLetters(t *testing.T) {
