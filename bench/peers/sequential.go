@@ -161,7 +161,7 @@ func measureSingleRecords(ctx context.Context, c *contender, bulk time.Duration)
 		if err != nil {
 			return 0, err
 		}
-		defer conn.Close(ctx)
+		defer func() { _ = conn.Close(ctx) }() // Every record has its outcome by then.
 		publish = func() bench.Future { return conn.Publish(ctx, subject, 0, body) }
 	} else {
 		options := c.system.client
@@ -170,7 +170,7 @@ func measureSingleRecords(ctx context.Context, c *contender, bulk time.Duration)
 		if err != nil {
 			return 0, err
 		}
-		defer conn.Close(ctx)
+		defer func() { _ = conn.Close(ctx) }() // Every record has its outcome by then.
 
 		if _, err := conn.Topics().Create(ctx, subject, client.TopicSpec{Partitions: 1}); err != nil {
 			return 0, err

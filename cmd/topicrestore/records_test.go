@@ -53,7 +53,7 @@ func TestBrokerAcceptsTheBatchOfAKafkaProducer(t *testing.T) {
 
 	records := batch.KafkaRecords{Codec: kafkacodec.Gzip, BaseTimeMs: 1_700_000_000_000, Compressed: compressed.Bytes()}
 	blob, _ := records.Append(nil, len(want))
-	stored := batch.Batch{Meta: batch.Meta{Count: 1, Publisher: "p"}, Records: blob}
+	stored := batch.Batch{Count: 1, Publisher: "p", Records: blob}
 	stored.Raw = batch.Append(nil, &stored.Meta, blob)
 
 	f := framer{open: make([]frame, 1)}

@@ -12,7 +12,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// kafkaBlob is a stored blob of codec 2, which every later release must read. Its three records are in one snappy block.
+// kafkaBlob is a stored blob of codec 2, which every later release must read. It has three records in snappy.
 const kafkaBlob = "c102000000ba020000018bcfe5680000000031" +
 	"9c011c66000000026150789a010030020268027666000202026250799a01000d341404040263507a9a0100100202680276" +
 	""

@@ -101,6 +101,9 @@ func TestConsumersGetOnlyPortableStreams(t *testing.T) {
 		w.Name = "records"
 		return w
 	})
+	extendedSnappy := func(b []byte) []byte {
+		return s2.Encode(nil, b) //nolint:staticcheck // The broker's snappy decoder accepts this deprecated format.
+	}
 	const skippable = "\x50\x2a\x4d\x18\x00\x00\x00\x00"
 	skipThenZstd := func(b []byte) []byte { return append([]byte(skippable), zstdFrame(b)...) }
 
@@ -115,7 +118,7 @@ func TestConsumersGetOnlyPortableStreams(t *testing.T) {
 		{"two gzip members", 1, 3000, inTwo(gzipped), false},
 		{"an empty gzip member first", 1, 3000, func(b []byte) []byte { return append(gzipped(nil), gzipped(b)...) }, false},
 		{"gzip with options", 1, 3000, namedMember, false},
-		{"snappy with extensions", 2, 3000, func(b []byte) []byte { return s2.Encode(nil, b) }, false},
+		{"snappy with extensions", 2, 3000, extendedSnappy, false},
 		{"xerial", 2, 3000, xerial, false},
 		{"lz4", 3, 3000, compressions["lz4 with large blocks and all fields"].compress, false},
 		{"zstd", 4, 3000, zstdFrame, true},
