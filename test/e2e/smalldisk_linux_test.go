@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -110,6 +111,22 @@ func (s *smallDisks) awaitCaughtUp(ids ...string) {
 	}
 }
 
+// awaitSealed waits until a node has sealed every complete segment.
+func (s *smallDisks) awaitSealed(id string) {
+	s.t.Helper()
+	c := s.dial("orders", func(o *client.Options) { o.Servers = []string{s.Address(id).Client} })
+	defer c.Close(s.t.Context())
+
+	isSealing := func(segment admin.SegmentInfo) bool { return segment.State == admin.SegmentSealing }
+	poll.Until(s.t, "sealed segments on "+id, 100*time.Millisecond, 3*time.Minute, func() error {
+		info, err := admin.New(c).Storage().Status(s.t.Context())
+		if err == nil && (info.Node != id || slices.ContainsFunc(info.Segments, isSealing)) {
+			return fmt.Errorf("%s has the segments %+v", info.Node, info.Segments)
+		}
+		return err
+	})
+}
+
 // checkReadable reads the newest MiB of a topic on one node. It leaves older records alone, because retention may
 // delete them during the read.
 func (s *smallDisks) checkReadable(id, topic string, mib int) {
@@ -184,6 +201,7 @@ func TestReturningNodeMakesRoom(t *testing.T) {
 	s.create("orders", keptMiB)
 	s.flood(oldMiB, "orders")
 	s.awaitCaughtUp("n3")
+	s.awaitSealed("n3") // The node can delete sealed segments, but must keep the Raft entries of the others.
 	s.Kill("n3")
 	s.flood(keptMiB+20, "orders")
 
