@@ -119,6 +119,14 @@ final class AsyncResult<T extends @Nullable Object> extends CompletableFuture<T>
         return super.getNow(valueIfAbsent);
     }
 
+    /** From Java 19 on, this overrides a method that would otherwise not count as a look. */
+    public Throwable exceptionNow() {
+        if (!isCompletedExceptionally() || isCancelled()) {
+            throw new IllegalStateException("the operation has not failed");
+        }
+        return handle((result, failure) -> failure).join();
+    }
+
     @Override
     public boolean isCompletedExceptionally() {
         if (isDone()) {
