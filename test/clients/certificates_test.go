@@ -28,19 +28,7 @@ func outliveCertificates(s *scene) {
 	expiry := map[string]time.Time{}
 	for _, l := range s.languages {
 		expiry[l.Name] = time.Now().Add(lifetime - time.Second) // certificates have whole seconds
-		s.must(s.cluster.Issue(ca.Request{Name: s.nameOf(l), TTL: lifetime}))
-		o, dir := s.options(l, "n1"), s.TempDir() // a renewal locks the folder
-		for _, file := range []*string{&o.Files.Cert, &o.Files.Key} {
-			moved := filepath.Join(dir, filepath.Base(*file))
-			s.must(os.Rename(*file, moved))
-			*file = moved
-		}
-
-		agent := exec.CommandContext(s.Context(), s.binary, "cert", "agent")
-		agent.Env, agent.Stderr = o.Environment(), s.Output()
-		s.must(agent.Start())
-		s.Cleanup(func() { _ = agent.Wait() }) // it is killed
-		programs = append(programs, s.start(l, o))
+		programs = append(programs, s.start(l, s.startAgent(l, lifetime)))
 	}
 
 	expired := time.Now().Add(lifetime + time.Second)
@@ -58,6 +46,23 @@ func outliveCertificates(s *scene) {
 			s.Errorf("%s has handled %d records %d times", r.Name, len(placesOf(handled)), len(handled))
 		}
 	}
+}
+
+// startAgent issues a certificate, and has `waxwing cert agent` renew it. It returns the options for that program.
+func (s *scene) startAgent(l clients.Language, lifetime time.Duration) clients.Options {
+	s.must(s.cluster.Issue(ca.Request{Name: s.nameOf(l), TTL: lifetime}))
+	o, dir := s.options(l, "n1"), s.TempDir() // a renewal locks the folder
+	for _, file := range []*string{&o.Files.Cert, &o.Files.Key} {
+		moved := filepath.Join(dir, filepath.Base(*file))
+		s.must(os.Rename(*file, moved))
+		*file = moved
+	}
+
+	agent := exec.CommandContext(s.Context(), s.binary, "cert", "agent")
+	agent.Env, agent.Stderr = o.Environment(), s.Output()
+	s.must(agent.Start())
+	s.Cleanup(func() { _ = agent.Wait() }) // it is killed
+	return o
 }
 
 // firstOfEachKey returns the first record that a language has published with each of its keys.

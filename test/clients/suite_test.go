@@ -26,7 +26,7 @@ var enabled = flag.Bool("clients", false, "run TestClients, which needs Python, 
 // patience is how long a test may take. What has not happened by then is stuck.
 const patience = 5 * time.Minute
 
-// TestClients is L-01 to L-12.
+// TestClients is L-01 to L-13.
 func TestClients(t *testing.T) {
 	if !*enabled {
 		t.Skip("`make clients` runs it")
@@ -44,6 +44,7 @@ func TestClients(t *testing.T) {
 		name string
 		test func(*scene)
 	}{ // These leave the shared nodes alone.
+		{"spring-worker", shareQueueWithSpring}, // It is the longest, so it begins first.
 		{"renewal", outliveCertificates},
 		{"slow-handler", keepLeases},
 		{"revocation", revokeKeys},
@@ -103,6 +104,12 @@ type suite struct {
 func newSuite(t *testing.T) *suite {
 	s := &suite{binary: processtest.Build(t), languages: append([]clients.Language{clients.Go(t)}, clients.Foreign(t)...)}
 	s.languages = append(s.languages, clients.BlockingPython(t), clients.Java(t))
+	s.startIssuingCluster(t)
+	return s
+}
+
+// startIssuingCluster starts three nodes that have the issuing key.
+func (s *suite) startIssuingCluster(t *testing.T) {
 	s.cluster = processtest.New(t, processtest.Options{Nodes: 3, HTTPS: true, Binary: s.binary})
 	issuer, passphrase := s.cluster.File("issuer.pem"), s.cluster.File("passphrase")
 	if err := s.cluster.Authority.ExportFile(issuer, passphrase); err != nil {
@@ -111,7 +118,6 @@ func newSuite(t *testing.T) *suite {
 	s.cluster.Set(map[string]string{"issuer.file": issuer, "issuer.passphrase_file": passphrase})
 	s.cluster.Start(s.cluster.IDs...)
 	s.admin = s.cluster.Dial(t, s.cluster.ClientOptions("admin", 0))
-	return s
 }
 
 // scene is one test. Its topics, groups and identities begin with its name.
@@ -130,8 +136,10 @@ func (s *suite) run(t *testing.T, name string, test func(*scene)) {
 }
 
 // begin starts the clock of a test.
-func (s *scene) begin() {
-	s.ctx, s.fail = context.WithTimeout(context.Background(), patience)
+func (s *scene) begin() { s.beginWithin(patience) }
+
+func (s *scene) beginWithin(limit time.Duration) {
+	s.ctx, s.fail = context.WithTimeout(context.Background(), limit)
 	s.Cleanup(s.fail)
 }
 
