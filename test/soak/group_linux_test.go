@@ -17,7 +17,7 @@ import (
 
 // The consumer groups of events.
 const (
-	handlers = "handlers" // with members in Go, Python, TypeScript and over HTTPS
+	handlers = "handlers" // with members in Go, Python, TypeScript, Java and over HTTPS
 	pipeline = "pipeline" // with Kafka members
 )
 

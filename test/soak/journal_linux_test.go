@@ -12,7 +12,7 @@ import (
 var protocols = []string{"native", "https", "kafka"}
 
 // followers are the readers that read everything.
-var followers = append([]string{"python", "typescript"}, protocols...)
+var followers = append([]string{"python", "typescript", "java"}, protocols...)
 
 // journal collects what the clients of one cluster see. Any goroutine may use it.
 type journal struct {

@@ -30,6 +30,7 @@ var workloads = []struct {
 	{"guest writer", true, writeEvents("guest", publishNative)},
 	{"python writer", true, writeEvents("python", publishProgram)},
 	{"typescript writer", true, writeEvents("typescript", publishProgram)},
+	{"java writer", true, writeEvents("java", publishProgram)},
 	{"price writer", true, writePrices},
 	{"throttled writer", true, writeBulk},
 	{"writer for ever", true, writeOld(forever)},
@@ -41,11 +42,13 @@ var workloads = []struct {
 	{"job worker-2", false, runJobs("https", 4)},
 	{"python job worker", false, runProgramJobs("python")},
 	{"typescript job worker", false, runProgramJobs("typescript")},
+	{"java job worker", false, runProgramJobs("java")},
 	{"native reader", false, followNative},
 	{"https reader", false, followHTTPS},
 	{"kafka reader", false, followKafka},
 	{"python reader", false, followProgram("python")},
 	{"typescript reader", false, followProgram("typescript")},
+	{"java reader", false, followProgram("java")},
 	{"node reader", false, readNodes},
 	{"end reader", false, readEnds},
 	{"price reader", false, readPrices},
@@ -53,13 +56,14 @@ var workloads = []struct {
 	{"https member", false, consumeHTTPS},
 	{"python member", false, consumeProgram("python")},
 	{"typescript member", false, consumeProgram("typescript")},
+	{"java member", false, consumeProgram("java")},
 	{"pipeline-1", false, transform},
 	{"pipeline-2", false, transform},
 	{"trimmer", false, trim},
 }
 
 // identities are those of all clients.
-var identities = []string{"admin", "native", "https", "kafka", "guest", "bulk", "python", "typescript"}
+var identities = []string{"admin", "native", "https", "kafka", "guest", "bulk", "python", "typescript", "java"}
 
 // load is the clients of one cluster.
 type load struct {

@@ -9,8 +9,8 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/history"
 )
 
-// startPrograms starts one program for each of the Python and TypeScript libraries. All workloads of a language share
-// it, and it must outlast all faults.
+// startPrograms starts one program for each of the Python, TypeScript and Java libraries. All workloads of a language
+// share it, and it must outlast all faults.
 func (l *load) startPrograms() {
 	for _, language := range l.languages {
 		log, err := os.OpenFile(l.File("logs/"+language.Name), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)

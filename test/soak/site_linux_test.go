@@ -71,7 +71,7 @@ type site struct {
 // newSite writes all files.
 func newSite(t *testing.T) *site {
 	s := &site{t: t, binary: processtest.Build(t), https: map[string]*httpsClient{}, key: newKey(),
-		languages: clients.Foreign(t)}
+		languages: append(clients.Foreign(t), clients.Java(t))}
 	s.ctx, s.cancel = context.WithCancel(t.Context())
 	dir, err := os.MkdirTemp("", "waxwing-soak-")
 	s.must(err)
