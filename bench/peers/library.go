@@ -42,6 +42,8 @@ const (
 	hasPython = `"${PYTHON:-python3}" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 15))'`
 	hasNode   = `command -v npm && node -e 'process.exit(+(parseInt(process.versions.node) < 26))'`
 	getPython = "install Python 3.15 or later with venv, and name it in PYTHON if it is not python3"
+	hasJava   = `command -v mvn && javac --release 25 --version`
+	getJava   = "install Java 25 or later, and Maven"
 	getNode   = "install Node 26 or later, and npm"
 	hasRabbit = "command -v rabbitmq-server && command -v rabbitmqctl && command -v epmd"
 	getRabbit = "install micromamba, and put ../../.ci/rabbitmq before this command"
@@ -56,6 +58,8 @@ var libraries = []library{
 	{"python", "nats-core", natsKind(true, true), hasPython, getPython},
 	{"node", "waxwing-mq", startWaxwing, hasNode, getNode},
 	{"node", "nats.js", natsKind(true, true), hasNode, getNode},
+	{"java", "waxwing-mq", startWaxwing, hasJava, getJava},
+	{"java", "jnats", natsKind(true, false), hasJava, getJava},
 	{"celery", "waxwing-mq", startWaxwing, hasPython, getPython},
 	{"celery", "rabbitmq", startRabbitMQ, hasRabbit + " && " + hasPython, getRabbit},
 }
@@ -67,6 +71,7 @@ func (l language) String() string { return string(l) }
 var programs = map[string][]string{
 	"python": {"libraries/.venv/bin/python", "libraries/jobs.py"},
 	"node":   {"node", "libraries/jobs.mjs"},
+	"java":   {"java", "@libraries/java/target/arguments"},
 	"celery": {"libraries/.venv/bin/python", "libraries/celery_jobs.py"},
 }
 
@@ -86,7 +91,7 @@ type timing struct {
 
 // compareLibraries lets the libraries of -languages do their jobs in turn, and prints a table.
 func (s *settings) compareLibraries(ctx context.Context, dir string, stdout, log io.Writer) error {
-	languages, err := choose("-languages", s.languages, []language{"python", "node", "celery"})
+	languages, err := choose("-languages", s.languages, []language{"python", "node", "java", "celery"})
 	if err != nil {
 		return err
 	}

@@ -114,7 +114,7 @@ func (s *settings) parse(args []string, stderr io.Writer) error {
 		"which of "+strings.Join(names(kinds), ", ")+"; separated by commas (default "+defaultSystems+")")
 	f.StringVar(&s.jobs, "jobs", strings.Join(names(allJobs), ","), "which jobs")
 	f.StringVar(&s.languages, "languages", "",
-		"in place of -systems and -jobs: python and node compare libraries with those of NATS, celery with RabbitMQ")
+		"in place of -systems and -jobs: python, node and java compare libraries with NATS', celery with RabbitMQ")
 	f.StringVar(&s.scratch, "scratch", os.TempDir(), "folder for the data of all servers; its disk is measured")
 	f.StringVar(&s.binary, "waxwing", "", "waxwing binary; \"\" = built from this checkout")
 	f.BoolVar(&s.cost, "cost", false, "in place of -systems and -jobs: the CPU that the nodes need for a single job")

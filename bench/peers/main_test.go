@@ -159,7 +159,7 @@ func TestWithoutRedis(t *testing.T) {
 
 // TestLibraries runs every job with each library for a moment. The programs verify the records.
 func TestLibraries(t *testing.T) {
-	for _, language := range []string{"python", "node", "celery"} {
+	for _, language := range []string{"python", "node", "java", "celery"} {
 		t.Run(language, func(t *testing.T) {
 			args := []string{"-languages", language, "-rounds", "1", "-slow", "10", "-scratch", t.TempDir()}
 			if language != "celery" {
