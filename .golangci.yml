@@ -1,4 +1,4 @@
-# `make lint-go` applies these rules to new Go code in all modules. docs/internals/checks.md explains the setup.
+# `make lint-go` applies these rules to new Go code in all modules. docs/internals/tests.md explains the setup.
 version: "2"
 
 run:
@@ -303,6 +303,8 @@ linters:
 
       # Nested modules are not part of the broker, and have their own dependencies.
       - path: ^(contrib|deploy|bench/peers|test/(browsertest|compat|kafkaclients|kubernetes|openapiclient|s3|soak))/
+        linters: [depguard, forbidigo]
+      - path: ^examples/bridge/
         linters: [depguard, forbidigo]
 
       # The owners of the forbidden calls.

@@ -7,15 +7,15 @@ LDFLAGS := -s -w -X main.version=$(VERSION)
 STATIC   = CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)'
 
 # The parts of each check, the cheap ones first. Each is a target; PARTS='a b' runs only those.
-CHECK   := fmt tidy vet lint-go lint-python lint-typescript lint-java demo test texts smoke
+CHECK   := fmt tidy vet lint-go lint-python lint-typescript lint-java site demo test texts smoke
 FULL    := workflows unused vuln static tls browser modules compose kafka race slow
-FULL    += celery life clients
+FULL    += celery bridge life clients
 NIGHTLY := vuln short race-long slow-long cross test-peers test-release kubernetes kafka-clients kafka-programs s3 vault
 NIGHTLY += shuffled sleepers celery-long soak-long fuzz-long
 
 # These parts of `make full` mostly wait for timeouts, so they run one after the other beside the rest. They must stay
-# together, because they share the tools of Python, Node and Java.
-WAITING := clients celery life
+# together, because they share the tools of Python, Node and Java, and RabbitMQ.
+WAITING := clients celery bridge life
 
 # The tests of the full suite that a merge needs: the scripts of the command line, kill -9, a power cut, a failover to a
 # standby, a restore from the archive, and a Kafka client.
@@ -26,8 +26,8 @@ RACED := $(SMOKE)|TestMembershipChangesSurviveKills|TestGroupHandlesEveryRecordT
 RACED := $(RACED)|TestPlannedStopFailsNoPublish|TestReconnectStormIsServed
 
 # The tests of the full suite that compare the program with a page or a table, and take only seconds.
-TEXTS := TestCommandsAtTheirLimits|TestDocumentedCommands|TestReadmeCommands|TestReadmeWorker|TestReadmeCompanyCA
-TEXTS := $(TEXTS)|TestDevPages|TestApplyPage|TestCertificatePage|TestEnrolmentPage
+TEXTS := TestCommandsAtTheirLimits|TestDocumentedCommands|TestReadmeCommands|TestReadmeWorker|TestCompanyCAPublishers
+TEXTS := $(TEXTS)|TestDevPages|TestApplyPage|TestCertificatePage|TestEnrolmentPage|TestTutorial|TestMigrationPages
 
 # make would find nothing to do for the name of a folder, and so pass.
 ifneq ($(filter-out $(CHECK) $(FULL) $(NIGHTLY),$(PARTS)),)
@@ -41,7 +41,7 @@ ALL_MODULES = $(dir $(shell git ls-files '*go.mod'))
 MODULES    := $(dir $(wildcard contrib/*/go.mod)) test/compat test/kubernetes test/openapiclient
 
 # All checks share one build of each package, without debug information. `make vet` runs all of vet, so go test need
-# not run a part of it. No test result comes from the cache. docs/internals/checks.md has the reasons.
+# not run a part of it. No test result comes from the cache. docs/internals/tests.md describes the suites.
 SHARED := $(CHECK) $(FULL) short race-long slow-long kubernetes shuffled sleepers celery-long soak
 SHARED += soak-long fuzz fuzz-long
 $(SHARED): export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -gcflags=all=-dwarf=false -vet=off -count=1
@@ -138,6 +138,9 @@ lint-typescript: ## Biome on new TypeScript and JavaScript, and tsc on the libra
 lint-java: ## the format of the Java library and its starter, and Error Prone
 	@.ci/lint java
 
+site: ## the documentation site, in bin/site; a broken link fails the build
+	docs/site/build
+
 demo: ## the README's first command
 	$(GO) run ./cmd/waxwing demo
 
@@ -184,6 +187,10 @@ test_module = (cd $(1) && $(GO) vet ./... && \
 modules: report ## the nested modules that have no part of their own
 	$(GO) vet -C test/soak .
 	@failed=0; for m in $(MODULES); do $(call test_module,$$m) || failed=1; done; exit $$failed
+
+bridge: report ## the bridges of the migration guides, with NATS and RabbitMQ
+	$(GO) vet -C examples/bridge .
+	.ci/rabbitmq $(TEST) -C examples/bridge .
 
 clients: report ## the Python, TypeScript and Java libraries: their own tests, and those that they share with Go
 	$(GO) build -o $(BIN)/waxwing-clients ./cmd/waxwing

@@ -1,7 +1,7 @@
 # Three brokers that replicate to each other, with their own certificates, and a shell-less client. Nothing here is a
 # secret: the one-shot services make keys the first time. Each container sees its own key and the CA's certificate, in a
 # volume of its own at /pki. The CA's keys are in the volume `ca`, which only the services that issue and renew mount.
-# docs/guides/compose.md has the commands, and .ci/compose runs them.
+# docs/guides/docker.md has the commands, and .ci/compose runs them.
 #
 # The image needs no other image, only the binary:
 #

@@ -14,7 +14,7 @@ updates:
     groups:
       python: { patterns: ["*"] }
   - package-ecosystem: npm
-    directories: [/client/typescript, /bench/peers/libraries, /test/kafkaclients/driver/node,
+    directories: [/client/typescript, /docs/site, /bench/peers/libraries, /test/kafkaclients/driver/node,
       /test/kafkaclients/driver/platformatic, /test/tlslibraries/testdata]
     schedule: { interval: weekly }
     groups:

@@ -13,5 +13,5 @@
 // The package starts no brokers: a Target has them. It knows a broker only through the client, its process and its
 // metrics. Another maker's broker can take its place as a Broker.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package bench

@@ -8,5 +8,5 @@
 // A connection's memory is bounded: publishes by its window, deliveries by the outbox, and everything else by the
 // number of open requests. An idle connection needs a few KiB.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package broker

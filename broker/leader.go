@@ -12,7 +12,7 @@ const (
 	// servingEvery is how often a node checks that its policy is recent enough, and that its disk answers.
 	servingEvery = 100 * time.Millisecond
 
-	// quorumWait is how long a node serves clients without a leader; see docs/internals/policy.md.
+	// quorumWait is how long a node serves clients without a leader; see docs/internals/identity.md.
 	quorumWait = 10 * time.Second
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// The rules of sending (docs/internals/publishing.md).
+// The rules of sending (docs/internals/clients.md).
 const (
 	eagerBatches = 4        // with fewer batches of a partition in flight, even a small one is sent at once
 	eagerBytes   = 64 << 10 // a batch of this size is sent without waiting

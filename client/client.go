@@ -455,10 +455,10 @@ func (c *Client) ConnectionState() (tls.ConnectionState, bool) {
 	return c.last.state, c.sess != nil
 }
 
-// Close publishes buffered records and waits for the answers until ctx ends. It does not wait for running
+// Close publishes buffered records and waits for the responses until ctx ends. It does not wait for running
 // atomic publishes. Then it closes subscriptions, consumers, responders and the connection, and waits for every
-// goroutine of the client. Unanswered records end with ErrClosed, as *UnknownOutcomeError if they may be stored. Close
-// may be called more than once.
+// goroutine of the client. Records without a response end with ErrClosed, as *UnknownOutcomeError if they may be
+// stored. Close may be called more than once.
 //
 // Close returns an error if a record of PublishAsync or of a PublishSet, or a settlement, has failed, however long ago,
 // and no call has returned that failure.

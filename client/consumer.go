@@ -325,11 +325,11 @@ func (c *Consumer) closeWithin(ctx context.Context) error {
 	return err
 }
 
-// Flush waits until every settlement has its answer. If it returns nil, the acknowledgements are durable on a majority,
+// Flush waits until every settlement has a response. If it returns nil, the acknowledgements are durable on a majority,
 // except those that came after their lease had ended: only AckSync reports these.
 //
 // It returns an error if the broker has refused an Ack or a Nack since the last Flush. If the consumer has ended and
-// one stayed unanswered, every call returns an *UnknownOutcomeError.
+// one received no response, every call returns an *UnknownOutcomeError.
 func (c *Consumer) Flush(ctx context.Context) error {
 	mark := c.failures.mark()
 	if err := c.awaitAnswers(ctx); err != nil {

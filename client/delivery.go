@@ -89,8 +89,8 @@ func (d *Delivery) Term(ctx context.Context, reason string) error {
 	return d.wait(ctx, item)
 }
 
-// Extend restarts the lease of the record, which then lasts for GroupSpec.AckWait. It waits for the answer, and returns
-// ErrStaleDelivery if the lease is lost. KeepAlive does this repeatedly.
+// Extend restarts the lease of the record, which then lasts for GroupSpec.AckWait. It waits for the response, and
+// returns ErrStaleDelivery if the lease is lost. KeepAlive does this repeatedly.
 func (d *Delivery) Extend(ctx context.Context) error {
 	return d.wait(ctx, d.item(protocol.SettleExtend))
 }

@@ -17,7 +17,7 @@ import (
 //
 // The future has the record's outcome. The errors of DialPublish itself are those of Dial, and then the record is not
 // stored. The exception is an *UnknownOutcomeError: the connection was lost after the record had left and before the
-// broker's first answer. The client then does not know the record's partition, so it cannot repeat the record safely,
+// broker's first response. The client then does not know the record's partition, so it cannot repeat the record safely,
 // and tries no other server.
 func DialPublish(ctx context.Context, opts Options, topicName string, r Record, options ...PublishOption) (*Client,
 	*Future, error) {

@@ -39,7 +39,7 @@
 // program that connects for one record saves two round trips with DialPublish.
 //
 // The client's own retries never store a record twice: every batch has a producer id, an epoch and a sequence, and a
-// batch without an answer is sent again with the same numbers. A second call of Publish is a new record.
+// batch without a response is sent again with the same numbers. A second call of Publish is a new record.
 //
 // Every publish ends in one of three ways: stored (an Ack), unknown (an [UnknownOutcomeError]), or not stored (any
 // other error). Test for UnknownOutcomeError first. It wraps its reason, so it can also match ErrTimeout, ErrClosed,

@@ -29,7 +29,7 @@ func (*referralError) Unwrap() error { return ErrNoIssuer }
 
 // Enroll exchanges a token for a certificate, and writes opts.KeyFile and opts.CertFile. The key is created here and
 // is never sent. The token names the root of the brokers: Enroll writes it to opts.CAFile, or checks that an existing
-// file has it. Afterwards Dial works with the same options.
+// file has it. Afterward, Dial works with the same options.
 //
 // Brokers limit the enrolments of each address, so Enroll tries again after ErrOverloaded, until ctx ends or for ten
 // minutes. Otherwise each server is tried once. Errors are those of Dial, ErrNoIssuer, and ErrDenied for a token that
@@ -356,7 +356,7 @@ func (r *certificateRequest) connectAndAsk(ctx context.Context, a *attempt,
 		return nil, connectFailed(identity.Explain, server, err)
 	}
 
-	return nil, &ConnectError{Server: server, Err: fmt.Errorf("unexpected answer %v", answer.Kind())}
+	return nil, &ConnectError{Server: server, Err: fmt.Errorf("unexpected response %v", answer.Kind())}
 }
 
 // exchange makes the TLS handshake, sends the request, and reads its answer.

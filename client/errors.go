@@ -48,8 +48,8 @@ var (
 	ErrPolicy = errors.New("policy document is not valid")
 	// ErrLockout means that a change would lock out an administrator, or most nodes. See Force in package admin.
 	ErrLockout = errors.New("change would lock out an administrator")
-	// ErrCorrupt means that records are damaged. Reading stops there; no record is skipped.
-	ErrCorrupt = errors.New("stored data is damaged")
+	// ErrCorrupt means that records are corrupt. Reading stops there; no record is skipped.
+	ErrCorrupt = errors.New("stored data is corrupt")
 	// ErrNoResponders means that the topic of a request has no responder, so nobody got the request.
 	ErrNoResponders = errors.New("no responder is connected for this topic")
 )
@@ -184,8 +184,8 @@ func (e *OffsetError) Error() string {
 // Is makes errors.Is(err, ErrConflict) true.
 func (e *OffsetError) Is(target error) bool { return target == ErrConflict }
 
-// UnknownOutcomeError says that a write got no answer, so it happened either once or not at all. Publishing the same
-// record again could store it twice; to find out, read the topic. Err says why the answer is missing.
+// UnknownOutcomeError says that a write received no response, so it happened either once or not at all. Publishing the
+// same record again could store it twice; to find out, read the topic. Err says why the response is missing.
 //
 // errors.Is and errors.AsType also see Err, which can be ErrTimeout, ErrClosed, or the *DeniedError or *RejectedError
 // of a later attempt. So test for this type before any other.

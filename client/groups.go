@@ -41,7 +41,7 @@ type GroupInfo = protocol.GroupInfo
 // For its fields, see [protocol.GroupMember].
 type GroupMember = protocol.GroupMember
 
-// GroupTrouble is one way in which a group needs attention.
+// GroupTrouble is a health issue of a group.
 //
 // For its fields, see [protocol.GroupTrouble].
 type GroupTrouble = protocol.GroupTrouble
@@ -65,8 +65,8 @@ func (g *Groups) Local() *Groups { return &Groups{c: g.c, local: true, confirm: 
 // from their first record.
 //
 // If a topic is missing, the error is ErrNotFound. A pattern may match nothing yet. A queue needs the
-// permission consume or manage, or the error is ErrDenied. The group does not get the jobs that all groups of a queue
-// have finished.
+// permission consume or manage, or the error is ErrDenied. The group does not get the records that all groups of a
+// queue have finished.
 func (g *Groups) Create(ctx context.Context, name string, spec GroupSpec, from Start) (GroupInfo, error) {
 	info, _, err := g.create(ctx, name, spec, from)
 	return info, err

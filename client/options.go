@@ -79,19 +79,19 @@ type Options struct {
 	// a container where the platform mounts the key that way.
 	AnyKeyMode bool
 	// Renew has the brokers renew the certificate after two thirds of its lifetime, or in Dial if it has expired. The
-	// client replaces CertFile and KeyFile, so their folder must be writable. See the function Renew.
+	// client replaces CertFile and KeyFile, so their directory must be writable. See the function Renew.
 	Renew bool
 	// CheckCAInterval is how often a client with Renew or TokenFile asks whether the CA is new. Default: one minute.
 	CheckCAInterval time.Duration
 	// VerifyIssuer is called with the verified chain of a broker, its leaf first, before Renew or CheckCA asks it. An
-	// error refuses that broker. Its answer can add roots to CAFile, so check any revocations that you know here.
+	// error refuses that broker. Its response can add roots to CAFile, so check any revocations that you know here.
 	VerifyIssuer func(chain []*x509.Certificate) error
 
-	// WithoutQuorum makes a node accept the client even while it has no leader. Then it answers admin.Cluster.Status, and
-	// refuses everything else; see ErrNoQuorum.
+	// WithoutQuorum makes a node accept the client even while it has no leader. Then it responds to admin.Cluster.Status,
+	// and refuses everything else; see ErrNoQuorum.
 	WithoutQuorum bool
 
-	// AcceptFenced lets an administrator use a cluster that another one has replaced, if no other server answers. It
+	// AcceptFenced lets an administrator use a cluster that another one has replaced, if no other server responds. It
 	// takes no writes; see admin.Cluster.Fence. The client leaves it within seconds once another cluster accepts it.
 	AcceptFenced bool
 
@@ -105,13 +105,13 @@ type Options struct {
 	// DialTimeout bounds one attempt at one server, from the first packet to the
 	// broker's WELCOME. Default 10 s.
 	DialTimeout time.Duration
-	// RequestTimeout bounds how long a record, or a request whose context has no deadline, may stay without an answer,
+	// RequestTimeout bounds how long a record, or a request whose context has no deadline, may stay without a response,
 	// over all retries and reconnects. Default 1 min; negative means no limit.
 	// Records do not time out while the broker slows the client down for its publish quota, or while the client
 	// looks for the bad records in a refused batch.
 	RequestTimeout time.Duration
-	// KeepAlive is how long an idle connection may be silent before it is probed. One with an unanswered request is
-	// probed after a second, one with a subscription or a group member after 5 s. If the broker does not answer the
+	// KeepAlive is how long an idle connection may be silent before it is probed. One with a pending request is
+	// probed after a second, one with a subscription or a group member after 5 s. If the broker does not respond to the
 	// probe within 5 s, the client disconnects and tries the next server. Default 15 s.
 	KeepAlive time.Duration
 
@@ -134,7 +134,7 @@ type Options struct {
 	// to the leader. Default: while another one of Servers leads, records travel over a second connection, to the
 	// leader.
 	StayOnServer bool
-	// Worker says that this client publishes for a worker that gets its jobs on another connection. It may then fill a
+	// Worker says that this client publishes for a worker that gets its records on another connection. It may then fill a
 	// queue that its identity may consume to twice the limit, and gets ErrLimit beyond that instead of waiting.
 	// Default: only a client with an open consumer of the queue does so.
 	Worker bool
@@ -187,7 +187,7 @@ func (o Options) withDefaults() (Options, error) {
 		return o, err
 	}
 	if o.Renew && (o.CertFile == "" || o.KeyFile == "" || len(o.CertPEM)+len(o.KeyPEM) > 0) {
-		return o, fmt.Errorf("%w: enrolment and renewal write files; set CertFile and KeyFile, not PEM", ErrOptions)
+		return o, fmt.Errorf("%w: enrollment and renewal write files; set CertFile and KeyFile, not PEM", ErrOptions)
 	}
 	if len(o.Name) > 128 { // the limit of this field in HELLO
 		return o, fmt.Errorf("%w: Name has %d bytes, at most 128 are allowed; shorten it", ErrOptions, len(o.Name))

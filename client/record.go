@@ -50,7 +50,7 @@ type Ack struct {
 	Partition uint32
 	Offset    int64
 	Time      time.Time // when the broker appended it
-	// Duplicate says that the broker already had the record, from an attempt whose answer was lost or from a call with
+	// Duplicate says that the broker already had the record, from an attempt whose response was lost or from a call with
 	// the same IdempotencyKey. Offset is where that one is. The record is stored once.
 	Duplicate bool
 }

@@ -15,15 +15,15 @@ import (
 // requestTimeoutMax is how long a broker waits for an answer at most.
 const requestTimeoutMax = 5 * time.Minute
 
-// Reply is the answer to a request.
+// Reply is the response to a request.
 type Reply struct {
 	Record
 
-	// Responder is the identity whose certificate answered, as the broker has verified it, and ResponderSPKI the
+	// Responder is the identity whose certificate responded, as the broker has verified it, and ResponderSPKI the
 	// SHA-256 of that certificate's public key.
 	Responder     string
 	ResponderSPKI [32]byte
-	// PolicyVersion is the version of the policy that allowed it to answer.
+	// PolicyVersion is the version of the policy that allowed it to respond.
 	PolicyVersion uint64
 }
 
@@ -36,7 +36,7 @@ type ResponderError struct {
 
 // Error says which responder failed, and on what.
 func (e *ResponderError) Error() string {
-	return fmt.Sprintf("%s: %s answers that it failed: %s", describeOp("request", e.Topic), e.Responder, e.Text)
+	return fmt.Sprintf("%s: %s responded with an error: %s", describeOp("request", e.Topic), e.Responder, e.Text)
 }
 
 // Request sends a request to a responder of a topic (see Respond) and waits for the reply until ctx ends or, if that

@@ -42,7 +42,7 @@ func (f *fixture) play(script []step) {
 	}
 }
 
-// What an answer to a resend proves, and what it does not (docs/internals/publishing.md). Records are
+// What an answer to a resend proves, and what it does not (docs/internals/clients.md). Records are
 // published one a batch; want says which are stored, in order, and fates how each ends.
 func TestResend(t *testing.T) {
 	const (

@@ -13,14 +13,14 @@ import (
 // DefaultRespondWindow is how many requests a responder handles at once, unless its options say otherwise.
 const DefaultRespondWindow = 64
 
-// RespondOptions say how to answer requests.
+// RespondOptions say how to respond to requests.
 type RespondOptions struct {
 	// Window is how many requests are handled at once, each in its own goroutine. Further requests go to other responders.
 	// The default is DefaultRespondWindow, and the maximum is 10,000.
 	Window int
 }
 
-// Call is a request that a responder is to answer.
+// Call is a request that a responder must respond to.
 type Call struct {
 	Topic string
 	Record
@@ -33,8 +33,8 @@ type Call struct {
 	PolicyVersion uint64
 }
 
-// Responder answers requests until it is closed. It reconnects after a lost connection; replies to the requests it was
-// handling then are lost.
+// Responder responds to requests until it is closed. It reconnects after a lost connection; replies to the requests it
+// was handling then are lost.
 type Responder struct {
 	client  *Client
 	id      uint64
@@ -234,8 +234,8 @@ func (r *Responder) answer(ctx context.Context, s *session, number uint64, call 
 	}
 }
 
-// Close accepts no more requests, waits until the current ones are answered, and ends the responder. The handler must
-// not call it.
+// Close accepts no more requests, waits until the current ones have been responded to, and ends the responder. The
+// handler must not call it.
 func (r *Responder) Close() error { return r.closeWithin(context.Background()) }
 
 // closeWithin is Close, but waits at most until ctx ends.

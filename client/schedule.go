@@ -77,7 +77,7 @@ func (c *Client) Schedules(ctx context.Context, o SchedulesOptions) iter.Seq2[Sc
 	})
 }
 
-// CancelScheduled removes a scheduled record. If it was published or cancelled before, the error is ErrNotFound.
+// CancelScheduled removes a scheduled record. If it was published or canceled before, the error is ErrNotFound.
 // Records of other publishers need the permission "admin".
 func (c *Client) CancelScheduled(ctx context.Context, id uint64) error {
 	return rpc.Change(ctx, caller{c}, "cancel scheduled record", strconv.FormatUint(id, 10), rpc.Once,

@@ -19,7 +19,7 @@ import (
 const writeBytes = 512 << 10
 
 var (
-	errNoAnswer    = errors.New("the broker is silent: it did not answer a PING in time")
+	errNoAnswer    = errors.New("the broker is silent: it did not respond to a PING in time")
 	errLostRequest = errors.New("the connection was lost before the response came")
 )
 

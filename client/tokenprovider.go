@@ -205,7 +205,7 @@ func (p *tokenProvider) exchangeLocked(ctx context.Context) error {
 		return err
 	}
 
-	chain, err := identity.ParseCertificates("the broker's answer", chainPEM)
+	chain, err := identity.ParseCertificates("the broker's response", chainPEM)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Right is one line of what an identity may or may not do.
+// Right is one permission that an identity is granted or denied.
 //
 // For its fields, see [protocol.Right].
 type Right = protocol.Right

@@ -188,8 +188,8 @@ const (
 )
 
 // todo matches the advice that every refusal must contain.
-var todo = regexp.MustCompile(`restore the data folder|restore from a backup|move its folder|move the folder|` +
-	`delete the file|move it out of the data folder|correct node.id|upgrade this program`)
+var todo = regexp.MustCompile(`restore the data directory|restore from a backup|move its directory|` +
+	`move the directory|delete the file|move it out of the data directory|correct node.id|upgrade this program`)
 
 // checkDamaged verifies the stopped node, starts it, and compares it with the acknowledged records.
 func (i *dirImage) checkDamaged(t *testing.T, dir, what string) outcome {

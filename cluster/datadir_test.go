@@ -48,7 +48,7 @@ func TestNodeFileIsMissed(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := datadir.Lock(dir, "n2"); !errors.Is(err, raftlog.ErrCorrupt) ||
-		!strings.Contains(err.Error(), "node.json: the file that identifies the node is damaged") {
+		!strings.Contains(err.Error(), "node.json: the file that identifies the node is corrupt") {
 		t.Errorf("lock: %v", err)
 	}
 }

@@ -48,7 +48,7 @@ type forkingCluster struct {
 }
 
 func inForkingCluster(t *testing.T, forked []string, test func(*testing.T, *forkingCluster)) {
-	logtest.Expect(t, "applied different entries", "another history")
+	logtest.Expect(t, "applied different entries", "history has diverged")
 	inTestCluster(t, func(t *testing.T, base *testCluster) {
 		f := &forkingCluster{testCluster: base, ended: map[string]error{}}
 		f.failed = func(id string, err error) {

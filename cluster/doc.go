@@ -44,5 +44,5 @@
 //
 // Only this package and those below it see types of hashicorp/raft.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package cluster

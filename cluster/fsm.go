@@ -258,7 +258,7 @@ func (f *fsm) authVersion() (AuthVersion, uint64) {
 // Apply is never called: raft uses ApplyBatch.
 func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 
-// Snapshot refuses: the replica itself trims the log when segments are sealed (docs/internals/catchup.md).
+// Snapshot refuses: the replica itself trims the log when segments are sealed (docs/internals/storage.md).
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) { return nil, raft.ErrNothingNewToSnapshot }
 
 // Restore reads the state from the newest sealed segment, and ignores the reader. raft calls it before it applies
@@ -284,8 +284,8 @@ func (f *fsm) restore() error {
 	if err := f.restoreFrom(h); errors.Is(err, state.ErrVersion) {
 		return fmt.Errorf("take the state from segment %d: %w", h.Number, err)
 	} else if err != nil {
-		return fmt.Errorf("take the state from segment %d: %w; move its folder %s out of the data folder, keep it, and "+
-			"start again: the raft log should still have its entries from %d on, or else the start says what is missing",
+		return fmt.Errorf("take the state from segment %d: %w; move its directory %s out of the data directory, keep it, "+
+			"and start again: the Raft log should still have its entries from %d on, or else the start says what is missing",
 			h.Number, err, h.Dir, h.From)
 	}
 	return nil

@@ -80,7 +80,7 @@ func (s *replicaSet) failures() (failed chan error) {
 }
 
 // TestStartFinishesAnInterruptedWipe: emptying the log after an install fails, or the node crashes just before or after
-// that step, and the old log remains. That is a fail-stop, and the next start repairs it (docs/internals/catchup.md,
+// that step, and the old log remains. That is a fail-stop, and the next start repairs it (docs/internals/storage.md,
 // rule 8).
 func TestStartFinishesAnInterruptedWipe(t *testing.T) {
 	suite.Need(t, suite.Full)
@@ -212,10 +212,10 @@ func TestWrongInstallStreamChangesNothing(t *testing.T) {
 		}{
 			"late":         {late.Point.Index, late.Append(nil), "not ahead", meta[0].ConfigurationIndex},
 			"the own head": {h.Point.Index, li.Append(nil), "not ahead", meta[0].ConfigurationIndex},
-			"no list":      {last + 100, []byte("data"), "damaged", meta[0].ConfigurationIndex},
-			"cut short":    {last + 100, text[:len(text)-1], "damaged", meta[0].ConfigurationIndex},
+			"no list":      {last + 100, []byte("data"), "corrupt", meta[0].ConfigurationIndex},
+			"cut short":    {last + 100, text[:len(text)-1], "corrupt", meta[0].ConfigurationIndex},
 			"a bit": {last + 100,
-				append(bytes.Clone(text[:20]), append([]byte{text[20] ^ 4}, text[21:]...)...), "damaged",
+				append(bytes.Clone(text[:20]), append([]byte{text[20] ^ 4}, text[21:]...)...), "corrupt",
 				meta[0].ConfigurationIndex},
 			"another cut":    {last + 101, text, "it is of entry", meta[0].ConfigurationIndex},
 			"other members":  {last + 100, text, "other members", meta[0].ConfigurationIndex + 1},

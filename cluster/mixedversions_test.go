@@ -94,7 +94,7 @@ func TestMixedClusterLogsNoNewCommand(t *testing.T) {
 		f.ready(f.ids...).fill(t, p, 20, 40)
 		f.same()
 		f.stop("n3") // perhaps to go back
-		refused(": node n3 does not answer, so start or remove it", "n1", "n2")
+		refused(": node n3 does not respond, so start or remove it", "n1", "n2")
 
 		f.start("n3")
 		f.ready(f.ids...)

@@ -266,8 +266,8 @@ func (r *Replica) onOutvoted(why string) {
 	err := fmt.Errorf("%w: %s", datadir.ErrDiverged, why)
 	r.network.links.Suspend(err) // no vote from now on, even if the rest fails
 	if failed := r.dir.MarkDiverged(why); failed != nil {
-		r.options.Logger.Warn("the data folder could not be marked as diverged; do not start the node with it again, and "+
-			"see docs/runbooks/divergence.md", "error", failed)
+		r.options.Logger.Warn("the data directory could not be marked as diverged; do not start the node with it again, "+
+			"and see docs/runbooks/divergence.md", "error", failed)
 	}
 	r.fail(err)
 }
@@ -376,6 +376,6 @@ func checkServers(o *Options, servers []raft.Server) error {
 	if o.Peers != nil || o.peers != nil || len(ids) == 0 || slices.Equal(ids, []string{o.NodeID}) {
 		return nil
 	}
-	return fmt.Errorf("the data folder belongs to a cluster with the nodes %s; list them in cluster.join",
+	return fmt.Errorf("the data directory belongs to a cluster with the nodes %s; list them in cluster.join",
 		strings.Join(ids, ", "))
 }

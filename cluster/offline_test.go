@@ -117,7 +117,8 @@ func TestLookChangesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	if _, err := datadir.LockReadOnly(t.TempDir()); err == nil || !strings.Contains(err.Error(), "not the data folder") {
+	if _, err := datadir.LockReadOnly(t.TempDir()); err == nil ||
+		!strings.Contains(err.Error(), "not a node's data directory") {
 		t.Errorf("a look at an empty folder: %v", err)
 	}
 }
@@ -134,8 +135,8 @@ func TestLookFinds(t *testing.T) {
 		"an entry":    {"raft/*.wal", func(b []byte) []byte { b[2000] ^= 1; return b }, "CRC-32C of entry"},
 		"a short log": {"raft/*.wal", func(b []byte) []byte { return b[:3000] }, "acknowledged entries are lost"},
 		"META": {"raft/META", func(b []byte) []byte { b[20] ^= 1; return b },
-			"META: the raft log is damaged"},
-		"MARK":      {"raft/MARK", func(b []byte) []byte { b[5] ^= 1; return b }, "the file MARK is damaged"},
+			"META: the Raft log is corrupt"},
+		"MARK":      {"raft/MARK", func(b []byte) []byte { b[5] ^= 1; return b }, "the file MARK is corrupt"},
 		"node.json": {"node.json", func(b []byte) []byte { return b[:5] }, "not JSON"},
 		"a value log": {"storage/segments/0000000001-0000000001/*.vlog",
 			func(b []byte) []byte { b[len(b)/2] ^= 1; return b }, "0000000001-0000000001: "},

@@ -98,7 +98,7 @@ type Options struct {
 func (o *Options) setDefaults() error {
 	switch {
 	case o.Dir == "":
-		return errors.New("no data folder")
+		return errors.New("no data directory")
 	case o.NodeID == "":
 		return errors.New("no node id")
 	case o.Log == nil:

@@ -21,8 +21,8 @@ func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 
 	document, _, err := r.options.Log.Keys().OpenFile(reset.Document)
 	if err != nil {
-		return false, fmt.Errorf("the file of waxwing policy reset: %w; delete policy-reset.json in the data folder "+
-			"to give it up", err)
+		return false, fmt.Errorf("the file of waxwing policy reset: %w; delete policy-reset.json in the data directory to "+
+			"cancel the reset", err)
 	}
 
 	// Catch up first, so that the checks below see the current members and policy.
@@ -71,7 +71,7 @@ func (r *Replica) resetPolicy(ctx context.Context) (done bool, err error) {
 	}
 
 	if err := r.dir.RemovePolicyReset(); err != nil {
-		r.options.Logger.Warn("policy-reset.json could not be deleted from the data folder; it has no further effect",
+		r.options.Logger.Warn("policy-reset.json could not be deleted from the data directory; it has no further effect",
 			"error", err)
 	}
 	return true, nil

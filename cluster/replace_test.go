@@ -289,7 +289,7 @@ func TestRemovedNameNeedsACommand(t *testing.T) {
 		f.remove(leader, "n3")
 		f.start("n3")
 		err := leader.change(t, protocol.MemberChange{Action: protocol.ActionJoin, Node: "n3", Address: f.address("n3")})
-		if codeOfChange(err) != protocol.CodeConflict || !strings.Contains(err.Error(), "needs an empty data folder") {
+		if codeOfChange(err) != protocol.CodeConflict || !strings.Contains(err.Error(), "needs an empty data directory") {
 			t.Errorf("join with the old disk: %v", err)
 		}
 

@@ -190,7 +190,7 @@ func (r *Replica) open() error {
 	// needs a running raft, which has loaded the list of members.
 	pending, err := RecoveryPending(r.log)
 	if pending && !r.options.Recovering {
-		err = fmt.Errorf("the data folder is of node %s: %w", r.options.NodeID, errRecoveryPending)
+		err = fmt.Errorf("the data directory belongs to node %s: %w", r.options.NodeID, errRecoveryPending)
 	}
 	if err != nil {
 		return err
@@ -315,7 +315,7 @@ func (r *Replica) startRaft() (err error) {
 	return errors.Join(err, r.fsm.failure) // raft only logs why it could not restore
 }
 
-// raftConfig returns raft's settings, which docs/internals/raft.md and catchup.md explain.
+// raftConfig returns raft's settings, which docs/internals/raft.md and storage.md explain.
 func raftConfig(node string) *raft.Config {
 	c := raft.DefaultConfig()
 	c.LocalID = raft.ServerID(node)

@@ -98,7 +98,7 @@ func (r *Replica) resetRevocations(ctx context.Context) (done bool, err error) {
 	// The replicated state decides from now on, so Revocations stops filtering.
 	r.revocationReset.Store(nil)
 	if err := r.dir.RemoveRevocationReset(); err != nil {
-		r.options.Logger.Warn("revocation-reset.json could not be deleted from the data folder; delete it", "error", err)
+		r.options.Logger.Warn("revocation-reset.json could not be deleted from the data directory; delete it", "error", err)
 	}
 	return true, nil
 }

@@ -27,7 +27,7 @@ import (
 )
 
 // The rules that make a sealed segment raft's snapshot, with the nodes that each is about.
-// docs/internals/catchup.md has the table: rule, code, test.
+// docs/internals/storage.md lists them.
 
 var three = []raft.ServerID{"n1", "n2", "n3"}
 

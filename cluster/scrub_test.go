@@ -39,7 +39,7 @@ func TestDamagedSegmentIsFilledAgain(t *testing.T) {
 		t.Fatalf("%+v, %v", st, err)
 	}
 	if err := n.Log.Scrubber.CheckSegments(); err == nil ||
-		!strings.Contains(err.Error(), "the raft log still has their entries") {
+		!strings.Contains(err.Error(), "the Raft log still has their entries") {
 		t.Errorf("damage: %v", err)
 	}
 	at := 25

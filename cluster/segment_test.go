@@ -205,7 +205,7 @@ func editLog(t *testing.T, dir string, edit func(*wal.WAL) error) {
 	}
 }
 
-// TestLogDoesNotFit is docs/internals/catchup.md, rule 8: a raft log that lost entries which the segments
+// TestLogDoesNotFit is docs/internals/storage.md, rule 8: a raft log that lost entries which the segments
 // have, or that lacks what follows them, refuses to start and says what is missing.
 func TestLogDoesNotFit(t *testing.T) {
 	suite.Need(t, suite.Full)
@@ -261,7 +261,7 @@ func TestSegmentLost(t *testing.T) {
 	}
 
 	refusedStart(t, dir, "records 0 to 9 are in no segment")
-	refusedStart(t, dir, "restore the data folder from a backup")
+	refusedStart(t, dir, "restore the data directory from a backup")
 }
 
 // TestHeadDamaged: the checkpoint of a damaged segment is not used.
@@ -280,10 +280,10 @@ func TestHeadDamaged(t *testing.T) {
 	}
 
 	refusedStart(t, dir, "CRC-32C of MANIFEST")
-	refusedStart(t, dir, "move its folder "+filepath.Dir(name)+" out of the data folder")
+	refusedStart(t, dir, "move its directory "+filepath.Dir(name)+" out of the data directory")
 }
 
-// TestSnapshotRules checks the store and the snapshot list against docs/internals/catchup.md, rules 2 to 5 and
+// TestSnapshotRules checks the store and the snapshot list against docs/internals/storage.md, rules 2 to 5 and
 // 9.
 func TestSnapshotRules(t *testing.T) {
 	dir, _, h := sealedNode(t)

@@ -271,7 +271,7 @@ func TestDeadNodeIsLoggedWhenItGoesAndReturnsAndRarelyBetween(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		warnings = out.lines("WARN") - warnings
 
-		if out.lines("does not answer", "peer="+down) != 2 || out.lines("answers again", "peer="+down) != 1 ||
+		if out.lines("does not respond", "peer="+down) != 2 || out.lines("responding again", "peer="+down) != 1 ||
 			warnings != 3 || lines > 30 {
 			t.Errorf("%d warnings and %d lines:\n%s", warnings, lines, &out)
 		}
@@ -294,7 +294,7 @@ func TestIdleLinkToARestartedNodeCausesNoAdvice(t *testing.T) {
 		time.Sleep(3 * time.Second)
 
 		former.Replica.Links().Recheck()
-		if out.lines("empty data folder") > 0 {
+		if out.lines("empty data directory") > 0 {
 			t.Errorf("a healthy node is to be emptied:\n%s", &out)
 		}
 	})

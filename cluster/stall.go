@@ -77,7 +77,7 @@ func (m *stallMonitor) run(ctx context.Context) {
 		// took grows by at most one interval for each tick, so that a pause of the whole process is not a stall.
 		took = min(m.writes.Longest(), took+stallInterval)
 		if took >= m.exitAfter {
-			m.fail(fmt.Errorf("%w: a write of the raft log has taken %v", ErrStalled, took.Round(time.Second)))
+			m.fail(fmt.Errorf("%w: a Raft log write has taken %v", ErrStalled, took.Round(time.Second)))
 			return
 		}
 		m.update(took >= m.rejectAfter, took)
@@ -88,14 +88,14 @@ func (m *stallMonitor) update(stalled bool, took time.Duration) {
 	switch changed := m.set(stalled); {
 	case changed && stalled:
 		m.stalls.Inc()
-		m.logger.Error("the disk does not answer: commands are refused until it does; check the disk",
+		m.logger.Error("the disk does not respond: commands are refused until it does; check the disk",
 			"write_took", took.Round(time.Millisecond))
 		m.queue.RejectWaiting(ErrStalled)
 		if m.links != nil {
 			m.links.Suspend(ErrStalled) // this node cannot step down, but the others notice that it is gone
 		}
 	case changed:
-		m.logger.Info("the disk answers again")
+		m.logger.Info("the disk is responding again")
 		if m.links != nil {
 			m.links.Resume()
 		}

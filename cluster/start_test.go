@@ -143,7 +143,7 @@ func TestCheckpointOfAnotherCut(t *testing.T) {
 
 	refusedStart(t, dir, fmt.Sprintf("its checkpoint is of entry %d and segment 3, it was rotated at entry %d",
 		h.Point.Index, point.Index))
-	refusedStart(t, dir, "start again: the raft log should still have its entries")
+	refusedStart(t, dir, "start again: the Raft log should still have its entries")
 }
 
 // TestRefusalsSayWhatToDo: the error for an entry with a wrong CRC names the location and the remedy. TestSegmentLost
@@ -153,5 +153,5 @@ func TestRefusalsSayWhatToDo(t *testing.T) {
 	dir, _, _ := sealedNode(t)
 	flip(t, filepath.Join(dir, "raft"), crashBody(22))
 	refusedStart(t, dir, "CRC-32C of entry")
-	refusedStart(t, dir, "restore the data folder from a copy")
+	refusedStart(t, dir, "restore the data directory from a copy")
 }

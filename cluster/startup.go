@@ -140,7 +140,7 @@ func (s *startup) reportMissing(view *state.View) error {
 	for p := range view.Partitions() {
 		if err := s.options.Log.CheckCoverage(p.ID, p.Local(), p.Next); err != nil {
 			if !s.canRepair {
-				return fmt.Errorf("topic %s, %w; restore the data folder from a backup", p.Topic, err)
+				return fmt.Errorf("topic %s, %w; restore the data directory from a backup", p.Topic, err)
 			}
 			s.options.Logger.Error("records are missing: their readers get an error until this node has fetched them from "+
 				"another one, which it does by itself; keep the other nodes running", "topic", p.Topic, "error", err)

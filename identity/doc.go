@@ -9,6 +9,6 @@
 //
 // Package policy decides what a principal may do.
 //
-// This package is not part of the promised API, and may change in any release, except for the types and constants
+// This package is not part of the stable API, and may change in any release, except for the types and constants
 // that client and waxwingtest expose.
 package identity

@@ -10,7 +10,7 @@ import (
 )
 
 // ExchangeMarkPrefix begins the organizational unit of a certificate that was issued for an OIDC token. The rest of
-// that unit is its mark, by which the policy recognises the rule that has allowed it (docs/internals/oidc.md).
+// that unit is its mark, by which the policy recognises the rule that has allowed it (docs/internals/identity.md).
 const ExchangeMarkPrefix = "OIDC "
 
 // ExchangeMark returns the mark of a certificate that Waxwing's CA has issued for an OIDC token, and otherwise "".

@@ -102,7 +102,7 @@ func pemBlocks(where string, text []byte, kind string) (ders [][]byte, err error
 	begins := bytes.Count(text, []byte("-----BEGIN "+kind+"-----"))
 	ends := bytes.Count(text, []byte("-----END "+kind+"-----"))
 	if begins+ends != 2*len(ders) {
-		err = fmt.Errorf("%s: a block of type %s is damaged; copy the file again", where, kind)
+		err = fmt.Errorf("%s: a block of type %s is corrupt; copy the file again", where, kind)
 	}
 	return ders, err
 }

@@ -144,7 +144,7 @@ func (s *listStore) update(issuers []*x509.Certificate) (problems []string, err 
 
 	if saveErr := s.folder.save(s.kept, loaded); saveErr != nil {
 		problems = append(problems, "a revocation list is in force, but would not survive a "+
-			"restart: "+saveErr.Error()+"; check the free space and the permissions of the data folder")
+			"restart: "+saveErr.Error()+"; check the free space and the permissions of the data directory")
 	}
 	if err != nil {
 		problems = append(problems, err.Error())

@@ -7,13 +7,13 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindRespond    Kind = 59 // answered by KindOK
-	KindRequest    Kind = 60 // answered by KindReply
+	KindRespond    Kind = 59 // response: KindOK
+	KindRequest    Kind = 60 // response: KindReply
 	KindReply      Kind = 61
-	KindCall       Kind = 62  // from the broker, request id 0
-	KindAnswer     Kind = 63  // answered by KindOK
+	KindCall       Kind = 62  // sent by the broker with request ID 0
+	KindAnswer     Kind = 63  // response: KindOK
 	KindResponders Kind = 140 // from a node, on a link of purpose request, request id 0
-	KindPeerCall   Kind = 141 // from a node, on a link of purpose request; answered by KindReply
+	KindPeerCall   Kind = 141 // from a node, on a link of purpose request; response: KindReply
 )
 
 var callKinds = []kindInfo{
@@ -35,11 +35,13 @@ const (
 	RequestFrameBytesMax = callBytes + frameSlack
 )
 
-// Respond makes the client a responder for the topics of a pattern. It picks Sub as in Subscribe.
+// Respond registers the client as a responder for a pattern. It requires `consume` on the pattern, and requests for
+// topics that a deny rule excludes go to other responders. Each request goes to one responder, preferably on the same
+// node. CALL frames follow until UNSUBSCRIBE, or until a `sub_closed` event reports that the permission is gone.
 type Respond struct {
-	Sub     uint64
-	Pattern string
-	Window  uint32 // the most requests that the responder handles at once
+	Sub     uint64 // As in SUBSCRIBE.
+	Pattern string // A pattern or topic name. The topic need not exist.
+	Window  uint32 // The maximum number of concurrent requests, from 1 to 10,000.
 }
 
 func (*Respond) Kind() Kind { return KindRespond }
@@ -49,11 +51,16 @@ func (m *Respond) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Window)
 }
 
-// Request sends a request to a responder. It is never stored.
+// Request sends a request to one responder, once, without storing it. It requires `publish` on the topic.
+//
+// If the outcome of an error is rejected, no responder received the request. The code is then `no_responders`, or
+// temporarily `overloaded` (all responders are busy) or `stale` (two nodes have different policy versions). If the
+// outcome is unknown, a responder received the request and either did not respond (`timeout`, `unknown_outcome`) or its
+// response could not be delivered (`denied`, `overloaded`).
 type Request struct {
-	Topic     string
-	TimeoutMs uint32
-	Record    []byte // one record, encoded as in package batch
+	Topic     string // The topic need not exist.
+	TimeoutMs uint32 // How long to wait for the response, from 1 to 300,000.
+	Record    []byte // One encoded record without a TTL.
 }
 
 func (*Request) Kind() Kind { return KindRequest }
@@ -63,14 +70,14 @@ func (m *Request) fields(f *codec.Fields) {
 	f.Bin(&m.Record, callBytes)
 }
 
-// Reply answers Request. The broker has verified the identity of the responder.
+// Reply is the response to REQUEST.
 type Reply struct {
-	Responder string
-	SPKI      []byte
-	PolicyVer uint64
-	Failed    bool   // the responder's handler has failed
-	Text      string // the responder's error message, if Failed is set
-	Record    []byte // one encoded record; empty if Failed is set
+	Responder string // The responder's identity, verified by the broker.
+	SPKI      []byte // The SHA-256 of the responder's public key.
+	PolicyVer uint64 // The policy version that allowed the response.
+	Failed    bool   // The responder could not handle the request.
+	Text      string // With `failed`, the responder's error message.
+	Record    []byte // One encoded record. It is empty with `failed`.
 }
 
 func (*Reply) Kind() Kind { return KindReply }
@@ -83,16 +90,17 @@ func (m *Reply) fields(f *codec.Fields) {
 	f.Bin(&m.Record, callBytes)
 }
 
-// Call passes a request to a responder.
+// Call passes a request to a responder, which sends ANSWER on the same connection. Until then, the request occupies the
+// responder's window, even after its timeout.
 type Call struct {
 	Sub       uint64
-	Call      uint64 // names the request on this connection
+	Call      uint64 // Identifies the request on this connection.
 	Topic     string
-	TimeoutMs uint32 // how long the broker waits for the answer
-	Publisher string
-	SPKI      []byte
-	PolicyVer uint64
-	Record    []byte // one encoded record
+	TimeoutMs uint32 // How long the caller waits for the response.
+	Publisher string // The caller's identity, verified by the broker.
+	SPKI      []byte // The SHA-256 of the caller's public key.
+	PolicyVer uint64 // The policy version that allowed the request.
+	Record    []byte // One encoded record.
 }
 
 func (*Call) Kind() Kind { return KindCall }
@@ -107,12 +115,14 @@ func (m *Call) fields(f *codec.Fields) {
 	f.Bin(&m.Record, callBytes)
 }
 
-// Answer answers Call, once.
+// Answer responds to a CALL. OK means that the response is on its way. The errors are `not_found` if the connection has
+// no such open request, `timeout` if the caller has stopped waiting, and `denied` if the responder has lost its
+// permission. After `invalid` or `too_large`, the request remains open and the responder can try again.
 type Answer struct {
-	Call   uint64
-	Failed bool
-	Text   string // why it failed
-	Record []byte // one encoded record; empty if Failed is set
+	Call   uint64 // As in CALL.
+	Failed bool   // The request could not be handled.
+	Text   string // With `failed`, the error message.
+	Record []byte // One encoded record without a TTL. It is empty with `failed`.
 }
 
 func (*Answer) Kind() Kind { return KindAnswer }

@@ -9,15 +9,15 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindTokenCreate  Kind = 170 // answered by KindTokenCreated
+	KindTokenCreate  Kind = 170 // response: KindTokenCreated
 	KindTokenCreated Kind = 171
-	KindCertRequest  Kind = 172 // the only request of an enrolment or a renewal; answered by KindCertIssued or KindRefused
+	KindCertRequest  Kind = 172 // response: KindCertIssued or KindRefused
 	KindCertIssued   Kind = 173
-	KindCertList     Kind = 174 // answered by KindCerts
+	KindCertList     Kind = 174 // response: KindCerts
 	KindCerts        Kind = 175
-	KindTokenList    Kind = 230 // answered by KindTokens
+	KindTokenList    Kind = 230 // response: KindTokens
 	KindTokens       Kind = 231
-	KindTokenRemove  Kind = 232 // answered by KindOK
+	KindTokenRemove  Kind = 232 // response: KindOK
 )
 
 var certificateKinds = []kindInfo{
@@ -47,15 +47,15 @@ const (
 	chainBytes = 32 << 10
 )
 
-// TokenSpec says which certificate an enrolment token is for.
+// TokenSpec describes the certificate for which an enrollment token can be exchanged.
 type TokenSpec struct {
 	Identity string   `json:"identity" max:"2048" doc:"A name, such as orders, or a SPIFFE ID."`
 	Broker   bool     `json:"broker,omitempty" doc:"The certificate is for a node."`
-	Hosts    []string `json:"hosts,omitempty" max:"16,253" doc:"DNS names and IP addresses of a node."`
+	Hosts    []string `json:"hosts,omitempty" max:"16,253" doc:"A node's DNS names and IP addresses. Required for nodes."`
 
-	TTL      time.Duration `json:"ttl,omitempty" doc:"How long the token can be used: by default 10m, at most 24h."`
-	Lifetime time.Duration `json:"cert_ttl,omitempty" doc:"Of the certificate and each renewal: 30d, or 5s to 366d."`
-	LastDay  time.Time     `json:"last_day,omitzero" doc:"Neither the certificate nor a renewal is valid after this time."`
+	TTL      time.Duration `json:"ttl,omitempty" doc:"The token's lifetime, from 1s to 24h. The default is 10m."`
+	Lifetime time.Duration `json:"cert_ttl,omitempty" doc:"The certificate lifetime, from 5s to 366d. The default is 30d."`
+	LastDay  time.Time     `json:"last_day,omitzero" doc:"The final expiry, which no renewal can extend."`
 	NoRenew  bool          `json:"no_renew,omitempty" doc:"The certificate cannot be renewed."`
 }
 
@@ -65,10 +65,10 @@ func (s TokenSpec) MarshalJSON() ([]byte, error) { return marshal(&s, nil) }
 // UnmarshalJSON reads what MarshalJSON writes.
 func (s *TokenSpec) UnmarshalJSON(b []byte) error { return unmarshal(b, s, true) }
 
-// Token allows one enrolment.
+// Token allows one enrollment.
 type Token struct {
-	Text     string    `json:"token" doc:"A secret."`
-	ID       string    `json:"id" doc:"Names the token in lists. It is no secret."`
+	Text     string    `json:"token" doc:"The token, which is a secret."`
+	ID       string    `json:"id" doc:"Identifies the token in lists. It is not secret."`
 	Identity string    `json:"identity"`
 	Expires  time.Time `json:"expires"`
 }
@@ -79,32 +79,34 @@ func TokenID(hash [32]byte) string { return hex.EncodeToString(hash[:8]) }
 // PendingToken describes a token that can still be used.
 type PendingToken struct {
 	ID       string    `json:"id"`
-	Identity string    `json:"identity" doc:"Of the certificate that the token is for."`
+	Identity string    `json:"identity" doc:"The identity that the token enrolls."`
 	Expires  time.Time `json:"expires"`
-	By       string    `json:"by" doc:"The identity that has created the token."`
-	BySerial string    `json:"by_serial" doc:"The serial number of its certificate."`
-	At       time.Time `json:"at" doc:"When it did."`
+	By       string    `json:"by" doc:"The identity that created the token."`
+	BySerial string    `json:"by_serial" doc:"The serial number of the creator's certificate."`
+	At       time.Time `json:"at" doc:"When the token was created."`
 }
 
-// TokenList asks for the tokens that can still be used.
+// TokenList lists the tokens that are not used, removed or expired. A caller with `admin` sees all of them, and other
+// callers see those of the identities for which they have `issue`.
 type TokenList struct {
 	After uint64 `json:"after"`
-	From  string `json:"from" max:"128"` // Next of the previous page; empty for the first page
+	From  string `json:"from" max:"128"` // The `next` of the previous page, or empty.
 }
 
 func (*TokenList) Kind() Kind { return KindTokenList }
 
 func (m *TokenList) AfterIndex() uint64 { return m.After }
 
-// Tokens answers TokenList.
+// Tokens is the response to TOKEN_LIST.
 type Tokens struct {
 	Entries []PendingToken `json:"entries"`
-	Next    string         `json:"next"` // empty on the last page
+	Next    string         `json:"next"` // Empty on the last page.
 }
 
 func (*Tokens) Kind() Kind { return KindTokens }
 
-// TokenRemove makes a token unusable. Repeating it changes nothing.
+// TokenRemove invalidates a token, and is idempotent. It fails with `conflict` if the token was used, and with
+// `not_found` if the token is unknown or TOKEN_LIST would hide it from the caller.
 type TokenRemove struct {
 	ID string `json:"id" max:"128"`
 }
@@ -113,9 +115,11 @@ func (*TokenRemove) Kind() Kind { return KindTokenRemove }
 
 func (m *TokenRemove) AuditDetail() (resource, detail string) { return m.ID, "" }
 
-// TokenCreate registers an enrolment token. The client chooses the secret, so a repeat changes nothing.
+// TokenCreate registers an enrollment token, and is idempotent. It requires `issue` for the identity. The client
+// chooses a secret of 32 random bytes. The token's text is `wxt1_` followed by the unpadded base64url of the secret and
+// the `root` of TOKEN_CREATED. Its ID is the first 8 bytes of `hash` in lower-case hexadecimal.
 type TokenCreate struct {
-	Hash [32]byte  `json:"hash"` // SHA-256 of the secret
+	Hash [32]byte  `json:"hash"` // The SHA-256 of the secret.
 	Spec TokenSpec `json:"spec"`
 }
 
@@ -125,11 +129,11 @@ func (m *TokenCreate) AuditDetail() (resource, detail string) {
 	return m.Spec.Identity, "token " + TokenID(m.Hash) + " " + describe(&m.Spec, nil)
 }
 
-// TokenCreated answers TokenCreate.
+// TokenCreated is the response to TOKEN_CREATE.
 type TokenCreated struct {
-	Identity string    `json:"identity"` // the whole SPIFFE ID
-	Root     [32]byte  `json:"root"`     // SHA-256 of the root certificate of this node
-	Expires  time.Time `json:"expires"`  // log time
+	Identity string    `json:"identity"` // The full SPIFFE ID.
+	Root     [32]byte  `json:"root"`     // The SHA-256 of the node's root certificate in DER.
+	Expires  time.Time `json:"expires"`  // In log time.
 }
 
 func (*TokenCreated) Kind() Kind { return KindTokenCreated }
@@ -140,14 +144,42 @@ const (
 	CertRequestBytesMax = HelloBytesMax + JWTBytesMax // its whole frame
 )
 
-// CertRequest asks an issuing node for a certificate.
+// CertRequest asks an issuing node for a certificate. It is the only frame on a connection that offers exactly one of
+// the following ALPN protocols. There is no HELLO, the handshake and the frame must complete within 5 s, and the broker
+// closes the connection after its response.
+//
+//   - `waxwing-enroll/1` uses no client certificate. The broker sends its roots after its chain. Before sending the
+//     secret, the client MUST find the token's root among them and verify the broker against it.
+//   - `waxwing-renew/1` uses the certificate to renew as the client certificate. It may have expired up to 30 days ago,
+//     or not be valid yet. A node whose clock disagrees with the majority responds with `no_quorum`, so try another.
+//
+// A client SHOULD renew after two thirds of the lifetime, not counting the 5 minutes by which certificates are
+// backdated. After a failure it SHOULD retry with the same key, which counts as one renewal. A renewal without `csr` is
+// a check: it issues nothing, and reports whether the CA has changed. Clients SHOULD check about once a minute.
+//
+// With `jwt`, the request exchanges an OIDC token over `waxwing-enroll/1`, and the policy determines the identity. The
+// client MUST first verify the broker against roots that it already has. A node that lacks the token's key responds
+// with `not_caught_up`, so retry or try another. The certificate cannot be renewed, but a check reports when to
+// exchange again.
+//
+// A node that does not issue ends an enrollment handshake with the alert `no_application_protocol`, and brokers up to
+// 0.2.0 also do so for renewals. Later ones respond to a renewal with REFUSED (`not_found`) and then MEMBERS, which is
+// empty if the node would reject the certificate or would send no list in a session. The client SHOULD try those
+// addresses. It MUST verify each broker and its cluster ID, and SHOULD NOT follow a second list.
 type CertRequest struct {
-	Secret [32]byte // the token's secret; zero in a renewal
-	CSR    []byte   // RFC 2986, DER; only its key is used. Empty in a check for a new CA
-	Roots  []byte   // SHA-256 of the key of each root that the client trusts
-	JWT    []byte   // an OIDC token in place of Secret, in the compact form of RFC 7519
+	Secret [32]byte // The token's secret, or zeros in a renewal.
 
-	CheckIntervalMs uint64 // the longest time until the client's next check; 0 = about a minute
+	// A certificate signing request (RFC 2986, DER), of which only the key is used. It is empty in a check.
+	CSR []byte
+
+	// The concatenated SHA-256 hashes of the public keys of the client's trusted roots.
+	Roots []byte
+
+	JWT []byte // Optional. An OIDC token in compact form (RFC 7519), instead of `secret`.
+
+	// Optional. The longest time until the client's next check, or 0 for about a minute. Until then, the node considers
+	// the CA of an unrecorded certificate to be in use.
+	CheckIntervalMs uint64
 }
 
 func (*CertRequest) Kind() Kind { return KindCertRequest }
@@ -165,15 +197,23 @@ func (m *CertRequest) fields(f *codec.Fields) {
 	}
 }
 
-// CertIssued answers CertRequest.
+// CertIssued is the response to CERT_REQUEST. A client that has verified the broker adds `roots` to its trusted roots,
+// and removes only those in `retired`. It MUST NOT do so otherwise. A fenced cluster responds to a client's check with
+// `no_quorum`.
 type CertIssued struct {
-	Chain   []byte // PEM: the certificate, then its issuer; empty if the request had no CSR
-	Roots   []byte // PEM: the roots of the nodes
-	Retired []byte // the hashes from CertRequest.Roots whose roots are revoked
-	Renew   bool   // answers a request without a CSR: the node has a new CA, so renew now
+	// The certificate, followed by its issuer as signed by each root in use, in PEM. It is empty after a check.
+	Chain []byte
 
-	// These are the fields of Members, for a client that renews and has no session.
-	Cluster string
+	Roots   []byte // The nodes' roots in PEM. It is empty without a quorum.
+	Retired []byte // The hashes from the request's `roots` that are revoked.
+
+	// After a check, the client SHOULD renew now: the node issues from a new CA, or by its clock the certificate is not
+	// valid yet or is in the last sixth of its lifetime.
+	Renew bool
+
+	Cluster string // Optional, together with `members`. The cluster ID.
+
+	// The addresses of MEMBERS, for a client without a session. It is empty if the node would send no list.
 	Members []string
 }
 
@@ -191,10 +231,10 @@ func (m *CertIssued) fields(f *codec.Fields) {
 	}
 }
 
-// CertList asks for the certificates that nodes have issued or renewed.
+// CertList lists the certificates that nodes have issued or renewed, for the same identities as TOKEN_LIST.
 type CertList struct {
 	After uint64 `json:"after"`
-	From  string `json:"from" max:"128"` // Next of the previous page; empty for the first page
+	From  string `json:"from" max:"128"` // The `next` of the previous page, or empty.
 }
 
 func (*CertList) Kind() Kind { return KindCertList }
@@ -204,22 +244,22 @@ func (m *CertList) AfterIndex() uint64 { return m.After }
 // CertInfo describes a certificate that a broker has issued or renewed.
 type CertInfo struct {
 	Identity string    `json:"identity"`
-	Serial   string    `json:"serial" doc:"In lower-case hexadecimal."`
-	Issuer   string    `json:"issuer" doc:"As in RFC 2253."`
-	SPKI     string    `json:"spki_sha256" doc:"SHA-256 of the public key, in lower-case hexadecimal."`
+	Serial   string    `json:"serial" doc:"The serial number, in lower-case hexadecimal."`
+	Issuer   string    `json:"issuer" doc:"The issuer, as an RFC 2253 name."`
+	SPKI     string    `json:"spki_sha256" doc:"The SHA-256 of the public key, in lower-case hexadecimal."`
 	NotAfter time.Time `json:"not_after"`
 	Revoked  bool      `json:"revoked"`
-	Since    time.Time `json:"since" doc:"When a broker first recorded it, or the first certificate that it renews."`
+	Since    time.Time `json:"since" doc:"When a broker first recorded this certificate or the original that it renews."`
 
-	By       string    `json:"by,omitempty" doc:"Who has created the token. Absent if it does not stem from a token."`
-	BySerial string    `json:"by_serial,omitempty" doc:"The serial number of the certificate of that identity."`
+	By       string    `json:"by,omitempty" doc:"The identity that created the enrollment token. Absent without a token."`
+	BySerial string    `json:"by_serial,omitempty" doc:"The serial number of the creator's certificate."`
 	At       time.Time `json:"at,omitzero" doc:"When the token was created."`
 }
 
-// Certs answers CertList.
+// Certs is the response to CERT_LIST.
 type Certs struct {
-	Entries []CertInfo `json:"entries"`
-	Next    string     `json:"next"` // empty on the last page
+	Entries []CertInfo `json:"entries"` // Each certificate is followed by its renewals.
+	Next    string     `json:"next"`    // Empty on the last page.
 }
 
 func (*Certs) Kind() Kind { return KindCerts }

@@ -4,7 +4,7 @@ import "github.com/waxwing-mq/waxwing/internal/codec"
 
 // Kinds of messages in this file.
 const (
-	KindChainGet Kind = 147 // from a node, on a link of purpose chain; answered by KindChainAt
+	KindChainGet Kind = 147 // from a node, on a link of purpose chain; response: KindChainAt
 	KindChainAt  Kind = 148
 )
 

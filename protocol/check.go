@@ -2,8 +2,8 @@ package protocol
 
 // Kinds of messages in this file.
 const (
-	KindTopicCheck  Kind = 105 // answered by KindOK
-	KindPolicyCheck Kind = 106 // answered by KindOK
+	KindTopicCheck  Kind = 105 // response: KindOK
+	KindPolicyCheck Kind = 106 // response: KindOK
 )
 
 var checkKinds = []kindInfo{
@@ -11,21 +11,22 @@ var checkKinds = []kindInfo{
 	requestOf[PolicyCheck]("POLICY_CHECK"),
 }
 
-// TopicCheck fails as TopicCreate would, or as TopicAlter would if the topic exists. It changes nothing, and does not
-// need the right manage.
+// TopicCheck is a dry run of TOPIC_CREATE, or of TOPIC_ALTER if the topic exists. It requires any permission on the
+// topic, or `admin`.
 type TopicCheck struct {
 	Name  string    `json:"name" max:"255"`
 	Spec  TopicSpec `json:"spec"`
-	Reset []string  `json:"reset" max:"64,64"`
+	Reset []string  `json:"reset" max:"64,64"` // As in TOPIC_ALTER.
 
-	// How many topics and partitions the caller will create before this topic. They count towards the limits.
-	EarlierTopics     uint32 `json:"earlier_topics"`
-	EarlierPartitions uint32 `json:"earlier_partitions"`
+	// The number of topics that the caller will create first. They count toward the limits.
+	EarlierTopics uint32 `json:"earlier_topics"`
+
+	EarlierPartitions uint32 `json:"earlier_partitions"` // The number of partitions in those topics.
 }
 
 func (*TopicCheck) Kind() Kind { return KindTopicCheck }
 
-// PolicyCheck fails as PolicyApply would. It changes nothing.
+// PolicyCheck is a dry run of POLICY_APPLY. It requires `admin`.
 type PolicyCheck PolicyApply
 
 func (*PolicyCheck) Kind() Kind { return KindPolicyCheck }

@@ -12,21 +12,21 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindClusterStatus  Kind = 96 // answered by KindCluster
+	KindClusterStatus  Kind = 96 // response: KindCluster
 	KindCluster        Kind = 97
-	KindMemberJoin     Kind = 98  // answered by KindOK
-	KindMemberRemove   Kind = 99  // answered by KindOK
-	KindLeaderTransfer Kind = 100 // answered by KindOK
-	KindClockAccept    Kind = 101 // answered by KindOK
-	KindNodeStatus     Kind = 116 // from a node, on a link of purpose control; answered by KindNodeState
+	KindMemberJoin     Kind = 98  // response: KindOK
+	KindMemberRemove   Kind = 99  // response: KindOK
+	KindLeaderTransfer Kind = 100 // response: KindOK
+	KindClockAccept    Kind = 101 // response: KindOK
+	KindNodeStatus     Kind = 116 // from a node, on a link of purpose control; response: KindNodeState
 	KindNodeState      Kind = 117
-	KindMemberChange   Kind = 118 // from a node, on a link of purpose control; answered by KindOK
-	KindReadIndex      Kind = 119 // from a node, on a link of purpose read; answered by KindReadPoint
+	KindMemberChange   Kind = 118 // from a node, on a link of purpose control; response: KindOK
+	KindReadIndex      Kind = 119 // from a node, on a link of purpose read; response: KindReadPoint
 	KindReadPoint      Kind = 122
-	KindNodeFull       Kind = 146 // from a node, on a link of purpose control; answered by KindOK
+	KindNodeFull       Kind = 146 // from a node, on a link of purpose control; response: KindOK
 
-	KindUpgradeFinalize Kind = 196 // answered by KindOK
-	KindMemberReplace   Kind = 199 // answered by KindOK
+	KindUpgradeFinalize Kind = 196 // response: KindOK
+	KindMemberReplace   Kind = 199 // response: KindOK
 )
 
 var clusterKinds = []kindInfo{
@@ -46,40 +46,41 @@ var clusterKinds = []kindInfo{
 	requestOf[MemberReplace]("MEMBER_REPLACE"),
 }
 
-// ClusterStatus asks for the nodes of the cluster. The answering node waits at most 2 s for the figures of the others.
+// ClusterStatus describes the cluster's nodes. It requires `observe`. The responding node waits at most 2 s for each of
+// the others.
 type ClusterStatus struct{}
 
 func (*ClusterStatus) Kind() Kind { return KindClusterStatus }
 
-// Cluster answers ClusterStatus. It is the cluster as one node sees it.
+// Cluster is the response to CLUSTER_STATUS: the cluster as one node sees it.
 type Cluster struct {
-	ID      string          `json:"cluster" doc:"Empty if the cluster has no id yet."`
-	Node    string          `json:"node" doc:"The node that answers."`
-	Leader  string          `json:"leader" doc:"Empty if that node knows of none."`
-	Members []MemberInfo    `json:"members" doc:"By id."`
-	Removed []RemovedMember `json:"removed" doc:"They can join again only with an empty disk."`
+	ID      string          `json:"cluster" doc:"The cluster ID. Empty if the cluster has none yet."`
+	Node    string          `json:"node" doc:"The responding node."`
+	Leader  string          `json:"leader" doc:"Empty if the responding node knows no leader."`
+	Members []MemberInfo    `json:"members" doc:"Sorted by ID."`
+	Removed []RemovedMember `json:"removed" doc:"Removed nodes, which can rejoin only with an empty disk."`
 	Advice  string          `json:"advice" doc:"What to do if there is no leader or too many disks are lost."`
 
-	Epoch      uint32   `json:"epoch" doc:"Every recovery and restore raises it."`
-	Ancestor   string   `json:"ancestor" doc:"The cluster that this one was recovered or restored from."`
+	Epoch      uint32   `json:"epoch" doc:"Increases with every recovery and restore."`
+	Ancestor   string   `json:"ancestor" doc:"The cluster from which this one was recovered or restored."`
 	ReplacedBy string   `json:"replaced_by" doc:"The cluster that has fenced this one."`
-	Unfenced   []string `json:"unfenced" doc:"Clusters that this one replaces, and that have not confirmed it."`
+	Unfenced   []string `json:"unfenced" doc:"Replaced clusters that have not confirmed their fence."`
 
 	Imports []ImportStatus `json:"imports,omitempty" doc:"Topics that are being restored."`
 
-	NearLimits []string `json:"near_limits,omitempty" doc:"Limits of which 80 % or more are used, for people."`
+	NearLimits []string `json:"near_limits,omitempty" doc:"Human-readable descriptions of limits at 80% or more."`
 }
 
 func (*Cluster) Kind() Kind { return KindCluster }
 
 // ImportStatus describes a topic that is being restored.
 type ImportStatus struct {
-	Topic    string    `json:"topic" doc:"The reserved name; empty if the caller may not describe it."`
-	By       string    `json:"by" doc:"The identity that restores it."`
-	Progress time.Time `json:"progress,omitzero" doc:"Log time of its last step. A day later it is dropped."`
-	Offsets  uint64    `json:"offsets" doc:"How many it has so far, in all partitions."`
-	Total    uint64    `json:"total" doc:"How many offsets it will have."`
-	Bytes    uint64    `json:"bytes" doc:"Stored so far, on this node and in the bucket."`
+	Topic    string    `json:"topic" doc:"The reserved name. Empty if the caller may not describe it."`
+	By       string    `json:"by" doc:"The identity that is restoring the topic."`
+	Progress time.Time `json:"progress,omitzero" doc:"The log time of the last step. The import is dropped a day later."`
+	Offsets  uint64    `json:"offsets" doc:"Offsets restored so far, in all partitions."`
+	Total    uint64    `json:"total" doc:"Offsets to restore in total."`
+	Bytes    uint64    `json:"bytes" doc:"Bytes stored so far, on this node and in the bucket."`
 }
 
 // MemberRole is a node's role in the cluster.
@@ -87,22 +88,22 @@ type MemberRole string
 
 // Roles.
 const (
-	MemberLeader   MemberRole = "leader"
+	MemberLeader   MemberRole = "leader"   // handles all writes
 	MemberFollower MemberRole = "follower" // votes
 	MemberLearner  MemberRole = "learner"  // does not vote yet, because it is catching up or has not started
-	MemberStandby  MemberRole = "standby"  // gets all data and never votes
+	MemberStandby  MemberRole = "standby"  // receives all data and never votes
 )
 
-// MemberInfo describes a node: what the node that was asked knows, and what the node itself reports.
+// MemberInfo describes a node. It combines the responding node's view with the node's own report.
 type MemberInfo struct {
 	ID      string     `json:"id"`
 	Role    MemberRole `json:"role" enum:"leader,follower,learner,standby"`
-	Voter   bool       `json:"voter" doc:"Its vote counts."`
-	Peer    string     `json:"peer" doc:"HOST:PORT for other nodes."`
-	Client  string     `json:"client" doc:"HOST:PORT for clients; empty if it is not known yet."`
-	Disk    string     `json:"disk" doc:"Incarnation of its data folder; empty if it is not known yet."`
-	Changed time.Time  `json:"changed,omitzero" doc:"Log time of the last change of these fields."`
-	Error   string     `json:"error" doc:"Why the node's own figures are missing; empty if they are current."`
+	Voter   bool       `json:"voter" doc:"Whether the node votes."`
+	Peer    string     `json:"peer" doc:"The HOST:PORT for other nodes."`
+	Client  string     `json:"client" doc:"The HOST:PORT for clients. Empty if not known yet."`
+	Disk    string     `json:"disk" doc:"The incarnation of the data directory. Empty if not known yet."`
+	Changed time.Time  `json:"changed,omitzero" doc:"The log time of the last change to this entry."`
+	Error   string     `json:"error" doc:"Why the node's own figures are missing. Empty if they are current."`
 	NodeFigures
 }
 
@@ -114,94 +115,100 @@ func (m MemberInfo) MarshalJSON() ([]byte, error) {
 // RemovedMember is a node that was removed from the cluster.
 type RemovedMember struct {
 	ID      string    `json:"id"`
-	Removed time.Time `json:"removed,omitzero" doc:"Log time."`
+	Removed time.Time `json:"removed,omitzero" doc:"The log time of the removal."`
 }
 
-// NodeFigures is what a node reports about itself.
+// NodeFigures is a node's report about itself.
 type NodeFigures struct {
-	Leader    string    `json:"leader" doc:"The leader that it follows, or itself; empty if there is none."`
-	Term      uint64    `json:"term"`
-	Applied   uint64    `json:"applied" doc:"The last raft index that it has applied."`
-	Last      uint64    `json:"last" doc:"The last index of its raft log."`
-	Lag       uint64    `json:"lag" doc:"Entries that the furthest node has and this one has not applied."`
-	AppliedMs int64     `json:"applied_ms" doc:"Log time of the last entry that it has applied, in Unix ms; 0 if none."`
-	BehindMs  int64     `json:"behind_ms" doc:"Log time from that entry to the last one that any node has applied."`
-	ContactMs int64     `json:"last_contact_ms" doc:"Since the last contact with the leader; -1 if there was none."`
-	Version   string    `json:"version" doc:"Of its program."`
-	PID       int       `json:"pid"`
-	CertUntil time.Time `json:"cert_not_after,omitzero" doc:"When its certificate expires."`
+	Leader    string `json:"leader" doc:"The leader that the node follows, or the node itself. Empty if there is none."`
+	Term      uint64 `json:"term" doc:"The Raft term."`
+	Applied   uint64 `json:"applied" doc:"The last Raft index that the node has applied."`
+	Last      uint64 `json:"last" doc:"The last index in the node's Raft log."`
+	Lag       uint64 `json:"lag" doc:"Entries that the most advanced node has and this node has not applied."`
+	AppliedMs int64  `json:"applied_ms" doc:"The log time of the last applied entry, in Unix ms. 0 if there is none."`
+	BehindMs  int64  `json:"behind_ms" doc:"The log time between that entry and the last one that any node has applied."`
+	ContactMs int64  `json:"last_contact_ms" doc:"The time since the last leader contact. -1 if there was none."`
+	Version   string `json:"version" doc:"The node's software version."`
+	PID       int    `json:"pid"`
 
-	CertSerial  string   `json:"cert_serial" doc:"Of its certificate, in lower-case hexadecimal."`
-	CertIssuer  string   `json:"cert_issuer" doc:"Of its certificate, as in RFC 2253."`
-	CertRoot    string   `json:"cert_root" doc:"The newest root of its certificate that it trusts."`
-	IssuingCA   string   `json:"issuing_ca" doc:"The CA from which it issues; empty if it does not."`
-	IssuerHosts []string `json:"issuer_hosts" doc:"The host names and addresses that it certifies."`
+	CertUntil time.Time `json:"cert_not_after,omitzero" doc:"When the node's certificate expires."`
 
-	CAHosts      []string `json:"ca_hosts,omitempty" doc:"The hosts to which its issuing CA is limited."`
-	NeedsIssuer  bool     `json:"needs_issuer,omitempty" doc:"It renews its certificate at other nodes."`
-	RenewalError string   `json:"renewal_error,omitempty" doc:"Why its certificate will not be renewed."`
-	ReloadError  string   `json:"reload_error,omitempty" doc:"Why its last reload has failed."`
+	CertSerial  string   `json:"cert_serial" doc:"The certificate's serial number, in lower-case hexadecimal."`
+	CertIssuer  string   `json:"cert_issuer" doc:"The certificate's issuer, as an RFC 2253 name."`
+	CertRoot    string   `json:"cert_root" doc:"The newest trusted root of the node's certificate."`
+	IssuingCA   string   `json:"issuing_ca" doc:"The CA from which the node issues. Empty if it does not issue."`
+	IssuerHosts []string `json:"issuer_hosts" doc:"The host names and addresses that the node certifies."`
 
-	PolicyWarning string `json:"policy_warning,omitempty" doc:"That an edit of its policy.file is not in force."`
-	LimitedGroups string `json:"limited_groups,omitempty" doc:"On the leader: the groups that a limit holds back."`
+	CAHosts      []string `json:"ca_hosts,omitempty" doc:"The hosts to which the issuing CA is constrained."`
+	NeedsIssuer  bool     `json:"needs_issuer,omitempty" doc:"The node renews its certificate at other nodes."`
+	RenewalError string   `json:"renewal_error,omitempty" doc:"Why the node's certificate will not be renewed."`
+	ReloadError  string   `json:"reload_error,omitempty" doc:"Why the last reload failed."`
+
+	PolicyWarning string `json:"policy_warning,omitempty" doc:"A warning that an edit to policy.file is not in effect."`
+	LimitedGroups string `json:"limited_groups,omitempty" doc:"On the leader, the groups that a limit is throttling."`
 
 	DiskFree     uint64 `json:"disk_free_bytes"`
 	DiskTotal    uint64 `json:"disk_total_bytes"`
-	DiskGuard    uint64 `json:"disk_guard_bytes" doc:"With less free space the node takes no publishes."`
-	ToFetch      uint64 `json:"to_fetch_segments" doc:"Segments to fetch before it can follow the log."`
-	ToFetchBytes uint64 `json:"to_fetch_bytes" doc:"Their size."`
-	Stuck        string `json:"stuck" doc:"Why it cannot write, merge, erase or catch up; empty if it can."`
-	Erased       uint64 `json:"erased" doc:"What was deleted before this raft index has left its disk."`
+	DiskGuard    uint64 `json:"disk_guard_bytes" doc:"The free space below which the node rejects publishes."`
+	ToFetch      uint64 `json:"to_fetch_segments" doc:"Segments that the node must fetch before it can follow the log."`
+	ToFetchBytes uint64 `json:"to_fetch_bytes" doc:"The size of those segments."`
+	Stuck        string `json:"stuck" doc:"Why the node cannot write, merge, erase or catch up. Empty if it can."`
+	Erased       uint64 `json:"erased" doc:"Data deleted before this Raft index has been erased from the node's disk."`
 
-	Keys []string `json:"keys,omitempty" doc:"The IDs of its keys for encryption at rest, the current one first."`
+	Keys []string `json:"keys,omitempty" doc:"The IDs of the node's encryption keys, the current one first."`
 
-	ClockMs           int64 `json:"clock_ms" doc:"Its wall clock, in Unix milliseconds."`
-	AheadMs           int64 `json:"clock_ahead_ms" doc:"Its clock minus log time."`
-	ClusterVersion    uint8 `json:"cluster_version" doc:"Decides which formats it writes."`
-	ClusterVersionMax uint8 `json:"cluster_version_max" doc:"The highest that its program can work in."`
+	ClockMs           int64 `json:"clock_ms" doc:"The node's wall clock, in Unix ms."`
+	AheadMs           int64 `json:"clock_ahead_ms" doc:"The node's clock minus log time."`
+	ClusterVersion    uint8 `json:"cluster_version" doc:"The cluster version, which determines the formats written."`
+	ClusterVersionMax uint8 `json:"cluster_version_max" doc:"The highest cluster version that the node supports."`
 
-	Archive *ArchiveStatus `json:"archive,omitempty" doc:"From the leader, or from a node whose leader does not archive."`
+	Archive *ArchiveStatus `json:"archive,omitempty" doc:"Reported by the leader, or by others if it does not archive."`
 
 	ArchiveSettings string `json:"archive_settings,omitempty" doc:"Equal on nodes with the same archive settings."`
 
-	Tier *TierStatus `json:"tier,omitempty" doc:"Missing if no topic is tiered, and the bucket has no records."`
+	Tier *TierStatus `json:"tier,omitempty" doc:"Absent if no topic is tiered and the bucket has no records."`
 
-	BreakingLinks string `json:"breaking_links,omitempty" doc:"Which of its links to other nodes keep breaking, and why."`
+	BreakingLinks string `json:"breaking_links,omitempty" doc:"Which links to other nodes keep breaking, and why."`
 
-	AppendUs int64 `json:"append_us,omitempty" doc:"Microseconds for a write of its raft log, at their recent worst."`
-	SlowDisk bool  `json:"slow_disk,omitempty" doc:"Such writes have taken 100 ms or more, for long."`
+	// It is the mean of the worst two seconds among the last ten or more, less 20 ms per MiB.
+	AppendUs int64 `json:"append_us,omitempty" doc:"The recent worst Raft log write latency, in microseconds."`
 
-	Zone string `json:"zone,omitempty" doc:"Its setting node.zone."`
+	// Either that mean stayed at 100 ms or more, or such writes took 36 s of the last minute and have not been fast for
+	// 5 s.
+	SlowDisk bool `json:"slow_disk,omitempty" doc:"Raft log writes are persistently taking 100 ms or more."`
 
-	CRLProblems []string `json:"crl_problems,omitempty" doc:"Why the revocations of a CA cannot reach it."`
+	Zone string `json:"zone,omitempty" doc:"The node's node.zone setting."`
 
-	OIDCProblems []string `json:"oidc_problems,omitempty" doc:"Why it lacks the current keys of an OIDC issuer."`
+	CRLProblems []string `json:"crl_problems,omitempty" doc:"Why a CA's revocations cannot reach the node."`
 
-	OldCAMs int64 `json:"old_ca_ms,omitempty" doc:"How long unrecorded certificates of an older CA may still be in use."`
+	OIDCProblems []string `json:"oidc_problems,omitempty" doc:"Why the node lacks an OIDC issuer's current keys."`
 
-	LagMs int64 `json:"lag_ms,omitempty" doc:"How long its oldest committed entry has waited to be applied."`
+	OldCAMs int64 `json:"old_ca_ms,omitempty" doc:"How long unrecorded certificates of an older CA may remain in use."`
 
-	Settings []string `json:"settings,omitempty" doc:"Its settings that all nodes should share, each as KEY: JSON."`
+	LagMs int64 `json:"lag_ms,omitempty" doc:"How long the oldest unapplied committed entry has waited."`
 
-	NotReady string `json:"not_ready,omitempty" doc:"Why it fails its readiness check; empty if it passes."`
+	// It lists the ports and the settings that are not at their default. A withheld value is `null`.
+	Settings []string `json:"settings,omitempty" doc:"Settings that all nodes should share, each as KEY: JSON."`
+
+	NotReady string `json:"not_ready,omitempty" doc:"Why the node fails its readiness check. Empty if it passes."`
 }
 
 // NodeLagMax is the NodeFigures.LagMs from which a node counts as behind.
 const NodeLagMax = 8 * time.Second
 
-// TierStatus says where the records of tiered topics are, as one node sees it.
+// TierStatus is the state of tiered storage, as one node sees it.
 type TierStatus struct {
-	Bytes        uint64 `json:"bytes" doc:"Of the records that only the bucket has."`
-	LocalBytes   uint64 `json:"local_bytes" doc:"Of the records of tiered topics on this node's disk."`
-	BacklogBytes uint64 `json:"backlog_bytes" doc:"From the leader: of local records that are due to move."`
-	Marker       string `json:"marker" doc:"The ID of the tier, if this node has found it in its bucket."`
-	Error        string `json:"error" doc:"Why reading, offloading or sweeping fails; empty if none does."`
+	Bytes        uint64 `json:"bytes" doc:"The size of the records that exist only in the bucket."`
+	LocalBytes   uint64 `json:"local_bytes" doc:"The size of tiered topics on this node's disk."`
+	BacklogBytes uint64 `json:"backlog_bytes" doc:"On the leader, the size of local records that are due to move."`
+	Marker       string `json:"marker" doc:"The tiered storage ID, if this node found it in its bucket."`
+	Error        string `json:"error" doc:"Why reading, offloading or sweeping is failing. Empty if none is."`
 
-	Advice []string   `json:"advice" doc:"From the leader: for each other cluster, why its objects are not cleaned up."`
-	Losses []TierLoss `json:"losses" doc:"The first 100 ranges of records that this node cannot read."`
+	Advice []string   `json:"advice" doc:"On the leader, why the objects of each other cluster are not cleaned up."`
+	Losses []TierLoss `json:"losses" doc:"The first 100 record ranges that this node cannot read."`
 }
 
-// TierSummary is what all nodes report about the tier.
+// TierSummary is what all nodes report about tiered storage.
 type TierSummary struct {
 	TierStatus          // as Node reports it, but with the Losses of all nodes
 	Node       string   // the leader, or else the first node that reports a tier
@@ -209,7 +216,7 @@ type TierSummary struct {
 	Errors     []string // the errors of all nodes, each with the ID of its node
 }
 
-// Tier combines the nodes' reports about the tier. It returns nil if no node reports one.
+// Tier combines the nodes' reports about tiered storage. It returns nil if no node reports one.
 func (c *Cluster) Tier() *TierSummary {
 	var s TierSummary
 	var losses []TierLoss
@@ -242,16 +249,16 @@ func (c *Cluster) Tier() *TierSummary {
 	return &s
 }
 
-// ArchiveStatus says what can be restored from the archive. Its times are log time.
+// ArchiveStatus reports what point-in-time recovery can restore from the archive. All times are log time.
 type ArchiveStatus struct {
-	Restorable     uint64    `json:"restorable" doc:"Raft index of the newest entry that can be restored; 0 if none."`
-	RestorableTime time.Time `json:"restorable_time,omitzero" doc:"Of that entry."`
-	AgeMs          int64     `json:"age_ms" doc:"Since the archive last had every entry; 0 while it has."`
-	Uploaded       uint64    `json:"uploaded" doc:"The archive waits for no entry up to this raft index."`
-	Base           uint64    `json:"base" doc:"Raft index of the newest base; 0 if there is none."`
-	GapFrom        time.Time `json:"gap_from,omitzero" doc:"Start of the last period that cannot be restored."`
-	GapTo          time.Time `json:"gap_to,omitzero" doc:"Its end; missing until a base ends it."`
-	Error          string    `json:"error" doc:"Why uploading or deleting fails; empty if it does not."`
+	Restorable     uint64    `json:"restorable" doc:"The Raft index of the newest restorable entry. 0 if there is none."`
+	RestorableTime time.Time `json:"restorable_time,omitzero" doc:"The time of that entry."`
+	AgeMs          int64     `json:"age_ms" doc:"The time since the archive was last complete. 0 while it is complete."`
+	Uploaded       uint64    `json:"uploaded" doc:"The archive needs no further entries up to this Raft index."`
+	Base           uint64    `json:"base" doc:"The Raft index of the newest base. 0 if there is none."`
+	GapFrom        time.Time `json:"gap_from,omitzero" doc:"The start of the last period that cannot be restored."`
+	GapTo          time.Time `json:"gap_to,omitzero" doc:"The end of that period. Absent until a base ends it."`
+	Error          string    `json:"error" doc:"Why uploading or deleting is failing. Empty if neither is."`
 }
 
 // GapOpen reports whether a gap has begun and not ended.
@@ -289,13 +296,20 @@ func (c *Cluster) Archive() (s *ArchiveStatus) {
 	return s
 }
 
-// MemberJoin adds a node to the cluster, or changes the address of a member. A new node votes once it has caught up.
-// Repeating it changes nothing.
+// MemberJoin adds a node to the cluster or changes a member's address, and is idempotent. It requires `admin`. A new
+// node votes once it has caught up, and a removed node needs an empty disk.
+//
+// The request fails with `limit` if the cluster has nine members. It fails with `conflict` in these cases:
+//
+//   - The address belongs to another member, or the node at that address would be refused, for example for its disk.
+//   - The node is a standby, and `standby` is not set.
+//   - With `standby`, no majority of the other voters is reachable, or the node is the last voter that issues
+//     certificates.
 type MemberJoin struct {
-	Node    string `json:"node" max:"128"`
-	Address string `json:"address" max:"512"` // HOST:PORT of its peer port
-	Standby bool   `json:"standby"`           // the node never votes; an existing member loses its vote
-	Force   bool   `json:"force,omitempty"`   // with Standby: even if no other voter issues certificates
+	Node    string `json:"node" max:"128"`    // The node ID.
+	Address string `json:"address" max:"512"` // The HOST:PORT of the node's peer port.
+	Standby bool   `json:"standby"`           // The node never votes. An existing member loses its vote.
+	Force   bool   `json:"force,omitempty"`   // With `standby`, proceed even if no other voter issues certificates.
 }
 
 func (*MemberJoin) Kind() Kind { return KindMemberJoin }
@@ -310,10 +324,15 @@ func (m *MemberJoin) AuditDetail() (resource, detail string) {
 	return m.Node, m.Address
 }
 
-// MemberRemove removes a node from the cluster. Its disk is refused for ever. Repeating it changes nothing.
+// MemberRemove removes a node permanently, and is idempotent. It requires `admin`. The node's disk is refused from then
+// on. The request fails with `not_found` for an unknown member. It fails with `conflict` if the leader cannot reach a
+// majority of the remaining members, or if the node is the last reachable voter that issues certificates.
 type MemberRemove struct {
-	Node  string `json:"node" max:"128"`
-	Force bool   `json:"force"` // remove it even if the cluster then stops until other nodes are back, or no voter issues
+	Node string `json:"node" max:"128"` // The node ID.
+
+	// Proceed even if the cluster stops until enough nodes return, or no voter issues certificates. The last reachable
+	// node is never removed.
+	Force bool `json:"force"`
 }
 
 func (*MemberRemove) Kind() Kind { return KindMemberRemove }
@@ -322,19 +341,22 @@ func (m *MemberRemove) AuditDetail() (resource, detail string) {
 	return m.Node, fmt.Sprintf("forced %v", m.Force)
 }
 
-// MemberReplace makes a node that has come back with an empty disk a member in place of its old disk. It votes once it
-// has caught up. Repeating it until then changes nothing.
+// MemberReplace readmits a member that is running with an empty disk. It requires `admin`. The node votes once it has
+// caught up, and until then the request is idempotent. It fails with `not_found` for an unknown member. It fails with
+// `conflict` if the node does not respond with an empty disk, no majority is reachable without it, or another node is
+// catching up.
 type MemberReplace struct {
-	Node string `json:"node" max:"128"`
+	Node string `json:"node" max:"128"` // The node ID.
 }
 
 func (*MemberReplace) Kind() Kind { return KindMemberReplace }
 
 func (m *MemberReplace) AuditDetail() (resource, detail string) { return m.Node, "" }
 
-// LeaderTransfer transfers leadership to another node.
+// LeaderTransfer transfers leadership, and responds once the target leads. It requires `admin`. It fails with
+// `not_found` for an unknown member, and with `conflict` if the target does not vote or does not take over in time.
 type LeaderTransfer struct {
-	Node string `json:"node" max:"128"` // if empty, the node with the most complete log is chosen
+	Node string `json:"node" max:"128"` // The target's ID. Empty selects the member with the most complete log.
 }
 
 func (*LeaderTransfer) Kind() Kind { return KindLeaderTransfer }
@@ -343,17 +365,19 @@ func (m *LeaderTransfer) AuditDetail() (resource, detail string) {
 	return cmp.Or(m.Node, "any node"), ""
 }
 
-// ClockAccept advances log time to the time of the nodes' clocks, however far they are ahead.
+// ClockAccept advances log time to the time that a majority of the voters' clocks have reached, however far ahead that
+// is. It requires `admin`, and fails with `conflict` if the clocks are not ahead.
 type ClockAccept struct{}
 
 func (*ClockAccept) Kind() Kind { return KindClockAccept }
 
 func (*ClockAccept) AuditDetail() (resource, detail string) { return "clock", "" }
 
-// UpgradeFinalize raises the cluster version: the nodes write its formats, and older programs are refused. Repeating it
-// changes nothing.
+// UpgradeFinalize raises the cluster version, and is idempotent. It requires `admin`. Nodes then write the new formats
+// and refuse older releases. The request fails with `conflict` if a member does not support the version, a member other
+// than a standby does not respond, or the cluster is already beyond the version.
 type UpgradeFinalize struct {
-	Version uint8 `json:"version"`
+	Version uint8 `json:"version"` // The new cluster version.
 }
 
 func (*UpgradeFinalize) Kind() Kind { return KindUpgradeFinalize }

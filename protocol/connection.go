@@ -8,14 +8,14 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindHello   Kind = 1 // from the client: first frame; answered by KindWelcome or KindRefused
+	KindHello   Kind = 1 // response: KindWelcome or KindRefused
 	KindWelcome Kind = 2
 	KindRefused Kind = 3
 	KindError   Kind = 4
-	KindEvent   Kind = 5 // from the broker, unasked; request id 0
-	KindPing    Kind = 6 // from either side; answered by KindPong
+	KindEvent   Kind = 5 // sent by the broker with request ID 0
+	KindPing    Kind = 6 // sent by either side; response: KindPong
 	KindPong    Kind = 7
-	KindOK      Kind = 8 // answer of requests that carry nothing back but the applied index
+	KindOK      Kind = 8
 )
 
 var connectionKinds = []kindInfo{
@@ -29,7 +29,7 @@ var connectionKinds = []kindInfo{
 	kindOf[OK]("OK"),
 }
 
-// Version is the newest protocol version, which PROTOCOL.md describes.
+// Version is the latest protocol version, which PROTOCOL.md describes.
 const Version = 1
 
 // FeatureZstd in HELLO says that the client reads compressed batches, and in WELCOME that it may send them.
@@ -47,10 +47,12 @@ const FeatureWorker = "worker"
 
 // Hello is the client's first frame.
 type Hello struct {
-	Versions []uint64 // protocol versions the client speaks, best first, at most 16
-	Client   string   // name and version of the client program, for logs, at most 128 bytes
-	Features []string // at most 32 of at most 64 bytes; unknown ones are ignored
-	Topic    string   // a topic that Welcome should describe; may be empty
+	Versions []uint64 // The protocol versions that the client supports, in order of preference.
+	Client   string   // The name and version of the client program, for logs.
+	Features []string // The features that the client offers. The broker ignores unknown ones.
+
+	// Optional. A topic for WELCOME to describe. See "First record" in PROTOCOL.md.
+	Topic string
 }
 
 func (*Hello) Kind() Kind { return KindHello }
@@ -66,26 +68,33 @@ func (m *Hello) fields(f *codec.Fields) {
 
 func feature(f *codec.Fields, v *string) { codec.Str(f, v, featureBytes) }
 
-// Welcome answers Hello. The client is connected only after it.
+// Welcome accepts a connection. A client must not report that it is connected before this frame arrives.
 type Welcome struct {
-	Version   uint64
-	Node      string // node id
-	Cluster   string // cluster id
-	Leader    string // advertised client address of the leader, "" if unknown
-	Broker    string // broker software version
-	Identity  string // the principal as the broker sees it
-	Resumed   bool   // this TLS connection resumed a session
-	ExpiresMs int64  // unix ms: when the broker will close this connection (earliest NotAfter of the chain)
-	PolicyVer uint64
+	Version uint64 // The protocol version that the broker selected.
+	Node    string // The node ID.
+	Cluster string // The cluster ID.
+
+	// The leader's client address, or empty if it is unknown. Connecting there saves a hop.
+	Leader string
+
+	Broker    string // The broker's software version.
+	Identity  string // The client's identity, as the broker sees it.
+	Resumed   bool   // Whether the TLS session was resumed.
+	ExpiresMs int64  // When the broker will close this connection, in Unix ms.
+	PolicyVer uint64 // The current policy version.
 	Limits    Limits
-	Features  []string
-	Realm     string // reserved: the name of several clusters that act as one; "" = the cluster stands alone
-	Cell      string // reserved: the name of this cluster in its realm
+	Features  []string // The features that the broker accepted.
+	Realm     string   // Reserved for the name of several clusters that act as one. Always empty.
+	Cell      string   // Reserved for this cluster's name in its realm. Always empty.
 
-	Topic ResolvedTopic // describes Hello.Topic; zero if that is missing or the client may not publish to it
+	// Optional. The topic named in HELLO, or zeros if it does not exist or the client may not publish to it.
+	Topic ResolvedTopic
 
-	ReplacedBy string  // the cluster that has fenced this one, if any
-	Fences     []Fence // a client that reaches one of the replaced clusters presents its fence there first
+	// Optional, together with `fences`. The cluster that has fenced this one, if any.
+	ReplacedBy string
+
+	// The statements to present to the clusters that this one replaces. See FENCE.
+	Fences []Fence
 }
 
 func (*Welcome) Kind() Kind { return KindWelcome }
@@ -123,14 +132,23 @@ func trialField(f *codec.Fields) {
 	}
 }
 
-// Limits are the limits that a client must keep. Welcome carries them.
+// Limits are the limits that a client must observe.
 type Limits struct {
-	FrameBytes    uint64 // largest frame either side may send
-	BatchBytes    uint64 // largest record blob of one PUBLISH
-	RecordBytes   uint64 // largest encoded record
-	BatchRecords  uint64 // most records of one PUBLISH
-	WindowBytes   uint64 // most publish bytes in flight per connection before the broker stops reading
-	Subscriptions uint64 // most subscriptions of one connection
+	FrameBytes uint64 // The largest frame that a client may send. The default is 8,454,144.
+
+	// The largest blob of one batch. The default is 8,388,608, or less on a small node.
+	BatchBytes uint64
+
+	// The largest encoded record, with the same default. The cluster may enforce a lower limit if another node has less
+	// memory.
+	RecordBytes uint64
+
+	BatchRecords uint64 // The maximum number of records in a batch: 65,535.
+
+	// The maximum size of a connection's outstanding publishes. The default is 8,388,608.
+	WindowBytes uint64
+
+	Subscriptions uint64 // The maximum number of subscriptions per connection. The default is 256.
 }
 
 func (m *Limits) fields(f *codec.Fields) {
@@ -142,12 +160,12 @@ func (m *Limits) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Subscriptions)
 }
 
-// Refused ends a connection that was not accepted.
+// Refused rejects a connection. The broker sends it instead of WELCOME, and then closes the connection.
 type Refused struct {
 	Code     Code
-	Text     string
-	Identity string // the identity that the broker saw; empty if it saw none
-	Retry    bool   // as in Error
+	Text     string // The cause and the remedy.
+	Identity string // The identity that the broker saw, if any.
+	Retry    bool   // As in ERROR.
 }
 
 func (*Refused) Kind() Kind { return KindRefused }
@@ -158,20 +176,30 @@ func (m *Refused) fields(f *codec.Fields) {
 	f.Bool(&m.Retry)
 }
 
-// Error answers a request that failed.
+// Error reports that a request failed. It can be the response to any request.
 type Error struct {
-	Code      Code
-	Outcome   Outcome
-	Text      string // the reason and the remedy, for people
-	Incident  string // id to look up in the broker's log (CodeInternal), else ""
-	Rule      string // with CodeDenied: the deciding rule; empty if no rule allows the request
-	Line      uint64 // with CodeDenied: the rule's line in the policy document, or 0
-	PolicyVer uint64 // with CodeDenied: the policy version that decided
-	Part      uint32 // the batch of a Publish or the name of a TopicResolve that failed, from 0
-	Next      int64  // with CodeConflict for a Publish: the partition's next offset
-	Retry     bool   // Code.Retryable as the sender knows it, for receivers that do not know the code
+	Code     Code
+	Outcome  Outcome
+	Text     string // The cause and the remedy. The wording may change between releases.
+	Incident string // With `internal`, an ID to look up in the broker's log.
 
-	// Refused names all records of the batch that its topic does not take. It is empty if no single record is the cause.
+	// With `denied`, the deciding rule. It is empty if no rule allows the request.
+	Rule string
+
+	Line      uint64 // With `denied`, the rule's line in the policy document, or 0.
+	PolicyVer uint64 // With `denied`, the policy version that decided.
+
+	// The index of the failed batch, name or item in the request, from 0. This field and all later ones are optional.
+	Part uint32
+
+	Next int64 // With `conflict` for a PUBLISH, the offset that the batch would receive.
+
+	// Whether the same request may succeed after a pause. A client that does not know `code` relies on this field and
+	// `outcome`.
+	Retry bool
+
+	// With `invalid` or `too_large` for a batch of several records, all records that the topic rejects. It is absent if no
+	// single record is the cause, and from brokers up to 0.2.0.
 	Refused []RefusedRecords
 }
 
@@ -204,11 +232,13 @@ const (
 	positionsBytesMax = 8 << 10 // a bit for each record of the largest batch
 )
 
-// RefusedRecords are the records of a batch that are refused for the same reason.
+// RefusedRecords identifies the records of a batch that are rejected for the same reason.
 type RefusedRecords struct {
-	Code      Code
-	Text      string
-	Positions []byte // a bitmap; see Add and Has
+	Code Code
+	Text string
+
+	// A bitmap in which record i is bit i mod 8 of byte i / 8. Bit 0 is the lowest, and missing bytes are 0.
+	Positions []byte
 }
 
 func (r *RefusedRecords) fields(f *codec.Fields) {
@@ -230,51 +260,52 @@ func (r *RefusedRecords) Has(position uint32) bool {
 	return int(position/8) < len(r.Positions) && r.Positions[position/8]&(1<<(position%8)) != 0
 }
 
-// EventType says what an Event is about.
+// EventType is the subject of an EVENT.
 type EventType uint8
 
 // Events.
 const (
-	// EventExpiring warns that the client's certificate expires at Value, in Unix ms.
+	// The client's certificate expires at `value`, in Unix ms.
 	EventExpiring EventType = 1
-	// EventClosing says that the broker is about to close the connection. Code and Text say why.
+	// The broker is about to close the connection. `code` and `text` give the reason.
 	EventClosing EventType = 2
-	// EventLeader has the leader's address for clients in Text.
+	// `text` is the leader's client address.
 	EventLeader EventType = 3
-	// EventSubClosed says that the broker has ended subscription Sub. Code and Text say why.
+	// The broker has ended `sub`. `code` and `text` give the reason.
 	EventSubClosed EventType = 4
-	// EventGap says that the records of Topic and Partition below the offset Value are gone.
+	// The partition's records below the offset `value` are gone.
 	EventGap EventType = 5
-	// EventRecreated says that Topic was deleted or created again, so its partitions have left subscription Sub.
+	// The topic's incarnation `value` was deleted, and the partition has left `sub`.
 	EventRecreated EventType = 6
-	// EventPolicy has the new version of the policy in Value.
+	// Policy version `value` is in effect.
 	EventPolicy EventType = 7
-	// EventAssigned says that a new topic or partition has joined subscription Sub. Value is its incarnation.
+	// The partition has joined `sub`. `value` is the topic's incarnation.
 	EventAssigned EventType = 8
-	// EventDenied says that the policy no longer allows Topic in subscription Sub.
+	// The policy has removed the topic from `sub`.
 	EventDenied EventType = 9
-	// EventLimited says that Value partitions are left out of subscription Sub. Code and Text name the limit.
+	// `value` new partitions are left out of `sub`. `text` names the limit.
 	EventLimited EventType = 10
-	// EventThrottled says that publishes wait for their quota of Value bytes per second. It comes at most once a
-	// second.
+	// A quota or compaction is throttling publishes to `value` bytes per second. The event repeats about once a second,
+	// and a client SHOULD NOT time out its publishes meanwhile.
 	EventThrottled EventType = 11
-	// EventRecall tells member Sub to drop the records that it has not started, and to answer with Demand.
+	// The member `sub` MUST drop the records that it has not started, and respond with DEMAND.
 	EventRecall EventType = 12
-	// EventExtended says that the broker has extended the leases of member Sub itself, because it is delaying the
-	// requests of the connection.
+	// The broker is delaying the connection's requests, and has extended the leases of the member `sub` itself. It does so
+	// for up to 5 minutes after the member last extended a record. A client SHOULD NOT abandon its work meanwhile merely
+	// because SETTLE has no response.
 	EventExtended EventType = 13
 )
 
-// Event tells the client something that it did not ask for.
+// Event is an unsolicited notification. A client ignores types that it does not know.
 type Event struct {
 	Type      EventType
-	Sub       uint64
+	Sub       uint64 // The subscription, member or responder, or 0.
 	Topic     string
 	Partition uint32
-	Value     uint64
-	Code      Code
+	Value     uint64 // The meaning depends on `type`.
+	Code      Code   // An error code, or 0.
 	Text      string
-	Retry     bool // as in Error
+	Retry     bool // With `closing` and `sub_closed`, as in ERROR.
 }
 
 func (*Event) Kind() Kind { return KindEvent }
@@ -289,20 +320,22 @@ func (m *Event) fields(f *codec.Fields) {
 	f.Bool(&m.Retry)
 }
 
-// Ping asks for a Pong with the same payload.
+// Ping requests a PONG with the same payload.
 type Ping struct{ Payload uint64 }
 
 func (*Ping) Kind() Kind               { return KindPing }
 func (m *Ping) fields(f *codec.Fields) { codec.Uint(f, &m.Payload) }
 
-// Pong answers Ping.
+// Pong is the response to PING, and echoes its payload.
 type Pong struct{ Payload uint64 }
 
 func (*Pong) Kind() Kind               { return KindPong }
 func (m *Pong) fields(f *codec.Fields) { codec.Uint(f, &m.Payload) }
 
-// OK answers a request that returns nothing else.
-type OK struct{ Applied uint64 } // raft index that holds the change; pass it as After to read your write
+// OK is the response to requests that return no data.
+type OK struct {
+	Applied uint64 // The Raft index of the change, or 0 if nothing changed.
+}
 
 func (*OK) Kind() Kind               { return KindOK }
 func (m *OK) fields(f *codec.Fields) { codec.Uint(f, &m.Applied) }

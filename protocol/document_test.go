@@ -6,204 +6,81 @@ import (
 	"os"
 	"reflect"
 	"regexp"
-	"strconv"
+	"slices"
 	"strings"
 	"testing"
 
-	"github.com/waxwing-mq/waxwing/internal/codec"
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// row is a field in a table of the pages, or a key of a management message.
-type row struct {
-	name, kind string
-	key        bool
-}
-
 var (
-	heading  = regexp.MustCompile(`^### (?:(\d+) )?(\w+)$`)
-	tableRow = regexp.MustCompile(`^\| ([a-z][a-z0-9_]*|\.\.\.) \| ([^|]+) \|`)
-	shortKey = regexp.MustCompile("`(\\w+)` \\(([^;)]+)")
-	size     = regexp.MustCompile(`^(str|text|bin) ([≤=]) (\d+)$`)
-	listOf   = regexp.MustCompile(`^list (?:≤ (\d+) )?of (.+)$`)
+	kindHeading = regexp.MustCompile(`^### (?:\d+ )?(\w+)$`)
+	tableRow    = regexp.MustCompile(`^\| ([a-z][a-z0-9_]*) \| ([^|]+) \|`)
+	shortKey    = regexp.MustCompile("`(\\w+)` \\(([^;)]+)")
 )
 
-// pages describe the frames of clients, and those between nodes. Together they have each kind exactly once.
-var pages = []string{"../PROTOCOL.md", "../docs/internals/links.md"}
-
-// document reads the field tables of the pages, by heading ("16 PUBLISH", "TopicSpec"). A paragraph that begins
-// with "Keys:" stands for a table.
-func document(t *testing.T) map[string][]row {
+// peerTables reads docs/internals/links.md. It returns the fields of each frame or struct as "NAME: TYPE". A paragraph
+// that begins with "Keys:" stands for a table.
+func peerTables(t *testing.T) map[string][]string {
 	t.Helper()
-	var text []byte
-	for _, page := range pages {
-		content, err := os.ReadFile(page)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text = append(text, content...)
+	text, err := os.ReadFile("../docs/internals/links.md")
+	if err != nil {
+		t.Fatal(err)
 	}
 
-	tables := map[string][]row{}
-	at := ""
-	keys := false
-	short := false
+	tables := map[string][]string{}
+	section := ""
+	inKeys := false
 	for line := range strings.Lines(string(text)) {
 		line = strings.TrimSpace(line)
-		if h := heading.FindStringSubmatch(line); h != nil {
-			at = strings.TrimSpace(h[1] + " " + h[2])
-			if _, twice := tables[at]; twice {
-				t.Errorf("%v have two sections %q", pages, at)
-			}
-			tables[at] = nil
+		if h := kindHeading.FindStringSubmatch(line); h != nil {
+			section = h[1]
+			tables[section] = []string{}
 		}
 
-		if short = strings.HasPrefix(line, "Keys:") || short && line != ""; short {
-			for _, k := range shortKey.FindAllStringSubmatch(line, -1) {
-				tables[at] = append(tables[at], row{k[1], k[2], true})
-			}
+		fields := tableRow.FindAllStringSubmatch(line, 1)
+		inKeys = strings.HasPrefix(line, "Keys:") || inKeys && line != ""
+		if inKeys {
+			fields = shortKey.FindAllStringSubmatch(line, -1)
 		}
 
-		switch r := tableRow.FindStringSubmatch(line); {
-		case r == nil || r[2] == "name":
-		case r[2] == "type":
-			keys = r[1] == "key"
-		default:
-			tables[at] = append(tables[at], row{r[1], strings.TrimSpace(r[2]), keys})
+		for _, f := range fields {
+			if section != "" && f[2] != "type" {
+				tables[section] = append(tables[section], f[1]+": "+strings.ReplaceAll(f[2], "array ", ""))
+			}
 		}
 	}
-
-	tables["Error"] = tables["4 ERROR"] // also a part of other answers
 	return tables
 }
 
-// TestDocument checks the tables of the pages against the code: every kind, every field, its type and its limit.
-func TestDocument(t *testing.T) {
-	tables := document(t)
-	for _, k := range protocol.Kinds() {
-		title := fmt.Sprintf("%d %v", k, k)
-		if _, ok := tables[title]; !ok {
-			t.Errorf("%v have no section %q", pages, title)
-		}
-		d := documented{t, tables, k}
-		m := protocol.New(k)
-		d.fields(title, reflect.ValueOf(m).Elem(), func() protocol.Message { return m })
-	}
-}
+// TestPeerFramesAreDocumented compares the handwritten tables of docs/internals/links.md with the code. TestCatalog
+// covers every kind that this page lacks.
+func TestPeerFramesAreDocumented(t *testing.T) {
+	tables := peerTables(t)
+	inCatalog := newCatalog(t).written
 
-// documented compares the messages of one kind with the tables.
-type documented struct {
-	t      *testing.T
-	tables map[string][]row
-	kind   protocol.Kind
-}
-
-// fields compares the fields of v, a part of the message that whole returns.
-func (d documented) fields(title string, v reflect.Value, whole func() protocol.Message) {
-	rows := d.tables[title]
-	if len(rows) != v.NumField() {
-		d.t.Errorf("%s: %d fields in the table, %d in %v", title, len(rows), v.NumField(), v.Type())
-		return
-	}
-
-	for i, r := range rows {
-		f := v.Type().Field(i)
-		name := wireName(f)
-		if f.Anonymous {
-			name = "..."
-		} else if d.kind.Management() {
-			name = codec.TagName(f)
-		}
-
-		if r.name != name || r.key != d.kind.Management() {
-			d.t.Errorf("%s: field %d is %s (a key: %v) in the table, %s in the code", title, i, r.name, r.key, name)
-		}
-		if limited := f.Tag.Get("max") != ""; r.key && limited != strings.Contains(r.kind, "≤") {
-			d.t.Errorf("%s.%s is %q in the table, and has max %q in the code", title, name, r.kind, f.Tag.Get("max"))
-		}
-		d.value(title+"."+r.name, r.kind, v.Field(i), whole)
-	}
-}
-
-// value compares the type of one field, and tries its limit.
-func (d documented) value(place, kind string, v reflect.Value, whole func() protocol.Message) {
-	list := listOf.FindStringSubmatch(kind)
-	s := size.FindStringSubmatch(kind)
-	management := d.kind.Management()
-	ok := false
-	if !management {
-		v = onWire(v)
-	} else if v.Kind() == reflect.Pointer {
-		v.Set(reflect.New(v.Type().Elem()))
-		v = v.Elem()
-	}
-
-	switch name := v.Type().Name(); {
-	case v.Type().PkgPath() == "time":
-		ok = kind == strings.ToLower(name)
-	case v.Kind() == reflect.Struct:
-		if ok = kind == "array "+name && !management || kind == name; ok {
-			d.fields(name, v, whole)
-		}
-	case isBytes(v.Type()) && s != nil && s[2] == "=":
-		ok = s[1] == "bin" && strconv.Itoa(v.Len()) == s[3]
-	case isBytes(v.Type()):
-		if ok = strings.HasPrefix(kind, "bin"); ok && s != nil && management {
-			d.limit(place, s, v, whole)
-		}
-	case v.Kind() == reflect.Slice:
-		if ok = list != nil && (management || list[1] != ""); ok {
-			d.list(place, list, v, whole)
-		}
-	case v.Kind() == reflect.String && s != nil:
-		ok = s[1] != "bin"
-		d.limit(place, s, v, whole)
-	case v.Kind() == reflect.String:
-		ok = kind == "str" && management
-	case v.CanInt():
-		ok = kind == "i64"
-	case v.CanFloat():
-		ok = kind == "f64"
-	case v.Kind() == reflect.Bool:
-		ok = kind == "bool"
-	default:
-		ok = kind == fmt.Sprintf("u%d", v.Type().Bits())
-	}
-
-	if !ok {
-		d.t.Errorf("%s is %q in the table, %v in the code", place, kind, v.Type())
-	}
-}
-
-// limit tries a str, text or bin of the longest length, and of one byte more.
-func (d documented) limit(place string, s []string, v reflect.Value, whole func() protocol.Message) {
-	most, _ := strconv.Atoi(s[3])
-	defer v.SetZero()
-	for _, n := range []int{most, most + 1} {
-		v.Set(reflect.ValueOf(strings.Repeat("a", n)).Convert(v.Type()))
-		_, _, err := protocol.Decode(body(whole(), 1))
-		if want := n == most || s[1] == "text"; (err == nil) != want {
-			d.t.Errorf("%s: %d bytes: %v", place, n, err)
-		}
-	}
-}
-
-// list tries the longest list, one more, and the values in it.
-func (d documented) list(place string, l []string, v reflect.Value, whole func() protocol.Message) {
-	defer v.SetZero()
-	if most, err := strconv.Atoi(l[1]); err == nil {
-		for _, n := range []int{most, most + 1} {
-			v.Set(reflect.MakeSlice(v.Type(), n, n))
-			if _, _, err := protocol.Decode(body(whole(), 1)); (err == nil) != (n == most) {
-				d.t.Errorf("%s: %d values: %v", place, n, err)
+	var compare func(name string, l layout)
+	compare = func(name string, l layout) {
+		var want []string
+		for _, f := range l.fields() {
+			want = append(want, f.name+": "+f.wireType)
+			if inner := f.named.Type().Name(); f.isStruct() && !inCatalog[inner] {
+				compare(inner, layout{l.message, f.named})
 			}
 		}
+		if !slices.Equal(tables[name], want) {
+			t.Errorf("docs/internals/links.md: %s has the fields %q, want %q", name, tables[name], want)
+		}
 	}
-	v.Set(reflect.MakeSlice(v.Type(), 1, 1))
-	d.value(place, l[2], v.Index(0), whole)
+
+	for _, k := range protocol.Kinds() {
+		if tables[k.String()] != nil {
+			compare(k.String(), layoutOf(k))
+		}
+	}
 }
 
-var example = regexp.MustCompile("(?s)```frame (\\w+)\n(.*?)```")
+var example = regexp.MustCompile("(?s)```text\n# ([A-Z_]+)\n(.*?)```")
 
 // TestExamples decodes the example frames of PROTOCOL.md.
 func TestExamples(t *testing.T) {
@@ -233,7 +110,7 @@ func TestExamples(t *testing.T) {
 
 var codeHeading = regexp.MustCompile(`(?m)^## (\d+) (\w+)$`)
 
-// TestErrorsDocument checks that docs/reference/errors.md has a page for every code, and none for another.
+// TestErrorsDocument checks that docs/reference/errors.md has a section for every code, and none for another.
 func TestErrorsDocument(t *testing.T) {
 	text, err := os.ReadFile("../docs/reference/errors.md")
 	if err != nil {

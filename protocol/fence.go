@@ -8,9 +8,9 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindFence     Kind = 149 // also from the broker, with request ID 0, and on a link of purpose fence; answered by KindOK
-	KindFenceGone Kind = 150 // answered by KindOK
-	KindUnfence   Kind = 151 // answered by KindOK
+	KindFence     Kind = 149 // also sent by the broker and between nodes; response: KindOK
+	KindFenceGone Kind = 150 // response: KindOK
+	KindUnfence   Kind = 151 // response: KindOK
 )
 
 var fenceKinds = []kindInfo{
@@ -26,13 +26,24 @@ const (
 	FenceSignatureMax   = 2 << 10
 )
 
-// Fence is an administrator's signed statement that one cluster replaces another. The new cluster keeps it and passes
-// it on. The old one stops taking writes when it gets it, from anybody.
+// Fence is an administrator's signed statement that one cluster replaces another. Presenting it requires no permission.
+// The receiver responds with `invalid` unless the signer could currently connect to it with `admin`.
+//
+//   - The new cluster stores a statement that its signer sends, and passes it to clients in WELCOME and as a frame with
+//     request ID 0.
+//   - A client that holds a statement against the cluster named in WELCOME sends it as its first request. After
+//     `invalid` or `conflict`, it may use that cluster. After any other response, it tries the next server.
+//   - The old cluster is then fenced. It rejects writes, and refuses clients that lack `admin` and `observe` with
+//     `no_quorum`.
 type Fence struct {
-	Old, New  string // cluster IDs
-	Epoch     uint32 // the epoch of the new cluster
-	Signer    []byte // the administrator's certificate and its intermediates, in DER
-	Signature []byte // the administrator's signature over Statement
+	Old    string // The ID of the replaced cluster.
+	New    string // The ID of the new cluster.
+	Epoch  uint32 // The epoch of the new cluster.
+	Signer []byte // The administrator's certificate and its intermediates, in DER.
+
+	// ECDSA or PKCS #1 v1.5 with SHA-256, or Ed25519, over the lines `waxwing statement 1`, `fence 1`, `old "OLD"`,
+	// `new "NEW"` and `epoch EPOCH`, each ending in a line feed.
+	Signature []byte
 }
 
 func (*Fence) Kind() Kind { return KindFence }
@@ -52,9 +63,10 @@ func (m *Fence) Statement() []byte {
 // AuditDetail implements ChangeRequest.
 func (m *Fence) AuditDetail() (resource, detail string) { return m.Old, "replaced by " + m.New }
 
-// FenceGone says that a cluster which this one replaces will never confirm its fence.
+// FenceGone declares that a replaced cluster will never confirm its fence, so that the status stops reporting it. It
+// requires `admin`.
 type FenceGone struct {
-	Old string `json:"old" max:"128"`
+	Old string `json:"old" max:"128"` // The ID of the replaced cluster.
 }
 
 func (*FenceGone) Kind() Kind { return KindFenceGone }
@@ -62,8 +74,8 @@ func (*FenceGone) Kind() Kind { return KindFenceGone }
 // AuditDetail implements ChangeRequest.
 func (m *FenceGone) AuditDetail() (resource, detail string) { return m.Old, "" }
 
-// Unfence lets a fenced cluster serve again. From then on it ignores all fences in favour of the cluster that had
-// replaced it.
+// Unfence returns a fenced cluster to service. It requires `admin`. The cluster then rejects every FENCE in favor of
+// the cluster that had replaced it.
 type Unfence struct{}
 
 func (*Unfence) Kind() Kind { return KindUnfence }

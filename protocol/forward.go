@@ -4,7 +4,7 @@ import "github.com/waxwing-mq/waxwing/internal/codec"
 
 // Kinds of messages in this file.
 const (
-	KindForward   Kind = 114 // from a node: commands for the leader; answered by KindForwarded, one or more
+	KindForward   Kind = 114 // from a node: commands for the leader; response: KindForwarded, one or more
 	KindForwarded Kind = 115
 )
 

@@ -15,27 +15,31 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
-// GroupSpec holds the settings of a consumer group. A zero value stands for the default.
+// GroupSpec holds the settings of a consumer group. A zero value selects the default.
 type GroupSpec struct {
-	// Topics has 1 to 64 names or patterns. When they change, the group keeps its positions, also in the topics that
-	// it no longer consumes. It starts at the first record of a topic that is new to it.
+	// Topics lists 1 to 64 distinct names or patterns. When the list changes, the group keeps its positions, even in
+	// topics that it leaves, and starts at the first record of a topic that it has never consumed.
 	Topics []string `json:"topics" max:"64,255"`
-	// AckWait is how long a member may hold a record. The default is DefaultAckWait.
+	// AckWait is how long a member may hold a record. The default is 30 seconds, and the maximum is 365 days.
 	AckWait time.Duration `json:"ack_wait"`
-	// MaxDeliver is the number of deliveries before a record is dead. 0 means no limit.
+	// MaxDeliver is the number of deliveries after which a record is dead. 0 means no limit.
 	MaxDeliver uint64 `json:"max_deliver"`
-	// Backoff has the delays before delivery 2, 3 and so on. The last one repeats. Without any, DefaultBackoff applies.
+	// Backoff lists the delays before deliveries 2, 3 and so on, each with 10% jitter. The last delay repeats. The default
+	// is 1 s, 5 s, 30 s and 60 s after a nack, and no delay after an expired lease.
 	Backoff []time.Duration `json:"backoff" max:"32"`
-	// MaxInFlight is the most records that all members together hold. 0 means no limit.
+	// MaxInFlight is the maximum number of records that all members hold together. 0 means no limit.
 	MaxInFlight uint64 `json:"max_in_flight"`
-	// Order is OrderNone by default. It cannot change.
+	// Order is the delivery order, `none` by default. It cannot be changed.
 	Order Order `json:"order" max:"16"`
-	// DeadLetter is the topic for copies of dead records. Without one, they are parked.
+	// DeadLetter is the topic that receives copies of dead records. If it is empty, dead records are parked.
 	DeadLetter string `json:"dead_letter" max:"255"`
-	// Filters must all match; other records are settled without a delivery. They cannot change.
+	// Filters lists distinct headers that a record must all have. Other records are settled without a delivery. Filters
+	// cannot be changed.
 	Filters []HeaderFilter `json:"filter_headers" max:"16"`
-	// Ranks has up to 16 names or patterns, the most urgent first. A topic has the rank of the first that matches it, and
-	// all other topics come last. A free member gets a record of the highest rank that has one ready.
+	// Ranks assigns priorities. It lists up to 16 names or patterns, the most urgent first. A topic takes the priority of
+	// the first matching entry, and unmatched topics come last. Each entry must overlap one of the group's topics, and no
+	// earlier entry may cover it. A member receives the highest-priority record that is ready, but a record with more than
+	// 3 failures or 20 deliveries shares time with lower priorities. It requires cluster version 3.
 	Ranks []string `json:"ranks" max:"16,255"`
 }
 
@@ -54,20 +58,20 @@ func DefaultBackoff() []time.Duration {
 	return []time.Duration{time.Second, 5 * time.Second, 30 * time.Second, time.Minute}
 }
 
-// Order says in which order records of a group are delivered.
+// Order is a group's delivery order.
 type Order string
 
 // Orders.
 const (
-	OrderNone Order = "none"
-	OrderKey  Order = "key" // records of one key go to one member at a time, one after the other
+	OrderNone Order = "none" // no ordering
+	OrderKey  Order = "key"  // only one record per key is leased at a time, in offset order
 )
 
-// HeaderFilter is a header that a record must have to be delivered.
+// HeaderFilter is a header that a record must have in order to be delivered.
 type HeaderFilter struct {
 	Name  string `json:"name" max:"255"`
-	Value []byte `json:"value" max:"255"`
-	Nil   bool   `json:"nil"` // the header's value is nil; Value must be empty
+	Value []byte `json:"value" max:"255"` // The filter matches if any header with this name has this value.
+	Nil   bool   `json:"nil"`             // Match a nil value instead. The value must then be empty.
 }
 
 // MarshalJSON writes the filter like a header of a record: the value is text, null, or in value_base64.
@@ -94,7 +98,7 @@ func (f *HeaderFilter) Set(text string) error {
 	return err
 }
 
-// String returns the filter for people.
+// String returns the filter in human-readable form.
 func (f HeaderFilter) String() string {
 	if f.Nil {
 		return fmt.Sprintf("%q=nil", f.Name)
@@ -129,7 +133,7 @@ func (s *GroupSpec) Matches(name topic.Name) bool {
 // RanksMax is the most entries of GroupSpec.Ranks.
 const RanksMax = 16
 
-// RankOf returns the index in Ranks of a topic's rank, or len(Ranks) if none matches it. So 0 is the highest rank.
+// RankOf returns a topic's priority as an index into Ranks, or len(Ranks) if no entry matches. 0 is the highest.
 func (s *GroupSpec) RankOf(name topic.Name) int {
 	for rank, pattern := range s.Ranks {
 		if topic.Match(pattern, name) {

@@ -1,10 +1,10 @@
 package protocol
 
-// TroubleKind names one way in which a group needs attention. The page, the command line, the API and the metrics all
-// use these words. Later releases may add more.
+// TroubleKind names a group health issue. The web UI, CLI, API and metrics all use these values. Later releases may add
+// more.
 type TroubleKind string
 
-// Kinds of trouble. docs/guides/work-queues.md says when each begins and ends.
+// Group health issues. docs/guides/work-queues.md explains when each begins and ends.
 const (
 	TroubleLosingJobs    TroubleKind = "losing jobs"
 	TroubleFailing       TroubleKind = "failing"
@@ -20,10 +20,10 @@ func TroubleKinds() []TroubleKind {
 		TroubleDeadJobs}
 }
 
-// GroupTrouble is one trouble of a group.
+// GroupTrouble is one health issue of a group.
 type GroupTrouble struct {
-	Kind TroubleKind `json:"kind" doc:"Such as failing or losing jobs. Later releases may add kinds."`
-	Jobs uint64      `json:"jobs" doc:"How many jobs are affected now; 0 if that is not known."`
-	Text string      `json:"text" doc:"What has happened, for people."`
-	Next string      `json:"next" doc:"What to do about it, for people."`
+	Kind TroubleKind `json:"kind" doc:"The kind of issue, such as failing. Later releases may add kinds."`
+	Jobs uint64      `json:"jobs" doc:"The number of records currently affected, or 0 if unknown."`
+	Text string      `json:"text" doc:"A human-readable description."`
+	Next string      `json:"next" doc:"A human-readable remedy."`
 }

@@ -4,9 +4,9 @@ import "time"
 
 // Kinds of messages in this file.
 const (
-	KindWhoAmI     Kind = 64 // answered by KindIdentity
+	KindWhoAmI     Kind = 64 // response: KindIdentity
 	KindIdentity   Kind = 65
-	KindClientList Kind = 110 // also from a node, on a link of purpose request; answered by KindClients
+	KindClientList Kind = 110 // also sent between nodes; response: KindClients
 	KindClients    Kind = 111
 )
 
@@ -22,33 +22,33 @@ type WhoAmI struct{}
 
 func (*WhoAmI) Kind() Kind { return KindWhoAmI }
 
-// Right is one rule about what a principal may do.
+// Right is one ACL entry that applies to an identity.
 type Right struct {
-	Allow   bool   `json:"allow"`
+	Allow   bool   `json:"allow" doc:"False for a deny rule."`
 	Verb    string `json:"verb"`
-	Pattern string `json:"pattern,omitempty" doc:"Missing for a verb without a resource."`
+	Pattern string `json:"pattern,omitempty" doc:"Absent for a verb without a resource."`
 	Rule    string `json:"rule"`
-	Line    uint64 `json:"line" doc:"Of the rule in the policy."`
+	Line    uint64 `json:"line" doc:"The rule's line in the policy."`
 }
 
-// Identity answers WhoAmI. It is how the broker sees a connection.
+// Identity is the response to WHOAMI: the connection as the broker sees it.
 type Identity struct {
 	Principal     string        `json:"identity"`
-	Serial        string        `json:"serial" doc:"Of the certificate, in lower-case hexadecimal."`
+	Serial        string        `json:"serial" doc:"The certificate's serial number, in lower-case hexadecimal."`
 	Issuer        string        `json:"issuer"`
-	SPKI          string        `json:"spki_sha256" doc:"SHA-256 of the public key, in lower-case hexadecimal."`
-	NotAfter      time.Time     `json:"not_after,omitzero"`
+	SPKI          string        `json:"spki_sha256" doc:"The SHA-256 of the public key, in lower-case hexadecimal."`
+	NotAfter      time.Time     `json:"not_after,omitzero" doc:"The earliest expiry in the certificate chain."`
 	TLSVersion    string        `json:"tls_version"`
 	Cipher        string        `json:"cipher"`
-	Group         string        `json:"group" doc:"Of the key exchange."`
+	Group         string        `json:"group" doc:"The TLS key exchange group."`
 	PostQuantum   bool          `json:"post_quantum"`
 	Resumed       bool          `json:"resumed" doc:"The TLS session was resumed."`
 	PolicyVersion uint64        `json:"policy_version"`
 	Node          string        `json:"node"`
-	RemoteAddr    string        `json:"remote_addr"`
-	Rights        []Right       `json:"rights" doc:"At most 2000."`
-	Require       []Requirement `json:"require"`
-	TrustDomain   string        `json:"trust_domain,omitempty" doc:"Of the cluster."`
+	RemoteAddr    string        `json:"remote_addr" doc:"The client's address, as the broker sees it."`
+	Rights        []Right       `json:"rights" doc:"The identity's permissions, at most 2,000."`
+	Require       []Requirement `json:"require" doc:"The policy's requirements for the identity's connections."`
+	TrustDomain   string        `json:"trust_domain,omitempty" doc:"The cluster's trust domain."`
 }
 
 func (*Identity) Kind() Kind { return KindIdentity }
@@ -56,21 +56,21 @@ func (*Identity) Kind() Kind { return KindIdentity }
 // ClientsMax is the maximum number of connections in one Clients message.
 const ClientsMax = 250
 
-// ClientList asks for one page of the client connections of a node.
+// ClientList lists one node's client connections. It requires `observe`.
 type ClientList struct {
-	Node string `json:"node" max:"128"` // empty means the node that gets the request
-	From uint64 `json:"from"`           // Next of the previous page, or 0
+	Node string `json:"node" max:"128"` // Empty means the node that receives the request.
+	From uint64 `json:"from"`           // The `next` of the previous page, or 0.
 }
 
 func (*ClientList) Kind() Kind { return KindClientList }
 
-// Clients answers ClientList.
+// Clients is the response to CLIENT_LIST.
 type Clients struct {
 	Node    string       `json:"node"`
-	Silent  bool         `json:"silent"`  // the node did not answer
-	Others  []string     `json:"others"`  // the other nodes of the cluster
-	Clients []ClientInfo `json:"clients"` // the oldest first
-	Next    uint64       `json:"next"`    // 0 on the last page
+	Silent  bool         `json:"silent"`  // The node did not respond, and the following keys are empty.
+	Others  []string     `json:"others"`  // The other nodes of the cluster.
+	Clients []ClientInfo `json:"clients"` // At most 250, the oldest first.
+	Next    uint64       `json:"next"`    // 0 on the last page.
 }
 
 func (*Clients) Kind() Kind { return KindClients }
@@ -78,14 +78,14 @@ func (*Clients) Kind() Kind { return KindClients }
 // ClientInfo describes a client's connection to a node.
 type ClientInfo struct {
 	Principal   string    `json:"identity"`
-	Serial      string    `json:"serial" doc:"Of the certificate, in lower-case hexadecimal."`
-	Issuer      string    `json:"issuer" doc:"Of the certificate, as in RFC 2253."`
+	Serial      string    `json:"serial" doc:"The certificate's serial number, in lower-case hexadecimal."`
+	Issuer      string    `json:"issuer" doc:"The certificate's issuer, as an RFC 2253 name."`
 	Node        string    `json:"node"`
 	RemoteAddr  string    `json:"remote_addr"`
-	Name        string    `json:"version" doc:"Name and version, as the client gives them; not verified."`
-	Group       string    `json:"group" doc:"Of the key exchange."`
+	Name        string    `json:"version" doc:"The name and version that the client reports. Not verified."`
+	Group       string    `json:"group" doc:"The TLS key exchange group."`
 	PostQuantum bool      `json:"post_quantum"`
 	Resumed     bool      `json:"resumed" doc:"The TLS session was resumed."`
 	Connected   time.Time `json:"connected,omitzero"`
-	Expires     time.Time `json:"expires,omitzero" doc:"When the certificate expires, or becomes too old for the policy."`
+	Expires     time.Time `json:"expires,omitzero" doc:"When the certificate expires or exceeds the policy's max_age."`
 }

@@ -10,14 +10,14 @@ import (
 
 // Kinds of messages in this file. Each request may be repeated after an unknown outcome.
 const (
-	KindImportBegin     Kind = 176 // answered by KindImportBegun
+	KindImportBegin     Kind = 176 // response: KindImportBegun
 	KindImportBegun     Kind = 177
-	KindImportPositions Kind = 178 // answered by KindOK
-	KindImportPlan      Kind = 179 // answered by KindImportPlanned
+	KindImportPositions Kind = 178 // response: KindOK
+	KindImportPlan      Kind = 179 // response: KindImportPlanned
 	KindImportPlanned   Kind = 180
-	KindImportAppend    Kind = 181 // answered by KindOK
-	KindImportEnd       Kind = 182 // answered by KindOK
-	KindImportAbort     Kind = 183 // answered by KindOK
+	KindImportAppend    Kind = 181 // response: KindOK
+	KindImportEnd       Kind = 182 // response: KindOK
+	KindImportAbort     Kind = 183 // response: KindOK
 )
 
 var importKinds = []kindInfo{
@@ -31,17 +31,20 @@ var importKinds = []kindInfo{
 	requestOf[ImportAbort]("IMPORT_ABORT"),
 }
 
-// ImportBegin reserves a free name, and creates a hidden topic for it. If the same identity sends the same source and
-// ranges again, it resumes that import.
+// ImportBegin reserves a topic name for an import, or resumes the import that has the same `source` and `ranges`. It
+// fails with `exists` if a topic has the name, and with `conflict` if another import does.
+//
+// An import fills a hidden topic at given offsets and then gives it its name. `waxwing topic restore` uses it, and
+// libraries do not need to. Every step except IMPORT_ABORT requires `import`, `manage` and `publish` on the name, and
+// must come from the same identity. Every step can be repeated after an unknown outcome.
 type ImportBegin struct {
 	Name   string        `json:"name" max:"255"`
 	Source ImportSource  `json:"source"`
-	Spec   TopicSpec     `json:"spec"`
-	Ranges []ImportRange `json:"ranges" max:"4096"` // one for each partition
+	Spec   TopicSpec     `json:"spec"`              // Only the partition count and tiering take effect before IMPORT_END.
+	Ranges []ImportRange `json:"ranges" max:"4096"` // One entry per partition.
 
-	// CreatedMs and AddedMs say when the topic was created, and when it got more partitions. A copy is created now.
-	CreatedMs int64   `json:"created_ms"`
-	AddedMs   []int64 `json:"added_ms" max:"4096"`
+	CreatedMs int64   `json:"created_ms"`          // When the topic was created. 0 means now.
+	AddedMs   []int64 `json:"added_ms" max:"4096"` // When each later partition was added.
 }
 
 func (*ImportBegin) Kind() Kind { return KindImportBegin }
@@ -51,42 +54,47 @@ func (m *ImportBegin) AuditDetail() (resource, detail string) {
 	return m.Name, fmt.Sprintf("topic %s of cluster %s at entry %d", m.Source.Topic, m.Source.Cluster, m.Source.Index)
 }
 
-// ImportSource names a topic at one entry of a cluster's log. The broker cannot verify it.
+// ImportSource identifies a topic at one entry of a cluster's log. The broker cannot verify it.
 type ImportSource struct {
-	Cluster     string `json:"cluster" max:"128"`
-	Index       uint64 `json:"index"`
-	Chain       uint64 `json:"chain"` // tells apart the histories of a cluster
+	Cluster string `json:"cluster" max:"128"`
+	Index   uint64 `json:"index"` // The entry's Raft index.
+
+	// The running hash at that entry, which distinguishes a cluster's histories.
+	Chain uint64 `json:"chain"`
+
 	Topic       string `json:"topic" max:"255"`
 	Incarnation uint64 `json:"incarnation"`
 }
 
-// ImportRange has the first offset of a partition, and the offset after its last.
+// ImportRange is the offset range of one partition.
 type ImportRange struct {
-	From int64 `json:"from"`
-	End  int64 `json:"end"`
+	From int64 `json:"from"` // The first offset.
+	End  int64 `json:"end"`  // The offset after the last record.
 }
 
-// ImportBegun answers ImportBegin.
+// ImportBegun is the response to IMPORT_BEGIN.
 type ImportBegun struct {
-	ID    uint64  `json:"id"`    // also the incarnation that the topic will have
-	Index uint64  `json:"index"` // the raft entry that reserved the name
-	Done  bool    `json:"done"`  // the import has ended already, and the topic is in use
-	Next  []int64 `json:"next"`  // for each partition, the offset at which to go on
+	ID    uint64  `json:"id"`    // The import's ID, which is also the topic's new incarnation.
+	Index uint64  `json:"index"` // The Raft entry that reserved the name.
+	Done  bool    `json:"done"`  // The import has already ended.
+	Next  []int64 `json:"next"`  // The offset at which each partition continues.
 }
 
 func (*ImportBegun) Kind() Kind { return KindImportBegun }
 
-// ImportPositions carries one chunk of the positions of groups. Send the chunks one by one, numbered from 0.
+// ImportPositions carries one chunk of group positions, in an internal format. Wait for each response before sending
+// the next chunk.
 type ImportPositions struct {
 	Name   string `json:"name" max:"255"`
 	ID     uint64 `json:"id"`
-	Number uint64 `json:"number"`
+	Number uint64 `json:"number"` // The chunk's number, from 0.
 	Piece  []byte `json:"piece" max:"524288"`
 }
 
 func (*ImportPositions) Kind() Kind { return KindImportPositions }
 
-// ImportPlan asks what the end of an import would do to groups. It changes nothing.
+// ImportPlan reports what IMPORT_END would do. A group's position is restored only if the caller has `manage` on the
+// group.
 type ImportPlan struct {
 	Name string `json:"name" max:"255"`
 	ID   uint64 `json:"id"`
@@ -94,40 +102,54 @@ type ImportPlan struct {
 
 func (*ImportPlan) Kind() Kind { return KindImportPlan }
 
-// ImportPlanned answers ImportPlan.
+// ImportPlanned is the response to IMPORT_PLAN.
 type ImportPlanned struct {
-	Placed []string     `json:"placed"` // the groups that resume at their offsets
+	Placed []string     `json:"placed"` // The groups that resume at their offsets.
 	Losses []ImportLoss `json:"losses"`
-	Others []string     `json:"others"` // other groups that match the name, and start at the first record
-	Hidden uint64       `json:"hidden"` // how many more such groups there are that the caller may not see
-	Queue  bool         `json:"queue"`  // the topic was a queue, and all its attachments return
-	Digest []byte       `json:"digest"` // for ImportEnd
+	Others []string     `json:"others"` // Other groups that match the name and start at the first record.
+	Hidden uint64       `json:"hidden"` // The number of further such groups that the caller may not see.
+	Queue  bool         `json:"queue"`  // The topic was a queue, and all its attachments are restored.
+	Digest []byte       `json:"digest"` // Identifies this plan in IMPORT_END.
 
-	// These describe the storage quota of the name that has the least room. QuotaBytes is 0 if there is none.
+	// The storage quota on the name that has the least room, or 0 if there is none.
 	QuotaBytes uint64 `json:"quota_bytes"`
-	QuotaUsed  uint64 `json:"quota_used"` // includes what the import has stored
 
-	QueuesRefuse bool `json:"queues_refuse,omitzero"` // the limits of a queue refuse publishes, and delete no job
+	QuotaUsed uint64 `json:"quota_used"` // That quota's usage, including what the import has stored.
+
+	// The cluster version is at least 4, so a full queue rejects publishes and deletes nothing.
+	QueuesRefuse bool `json:"queues_refuse,omitzero"`
 }
 
 func (*ImportPlanned) Kind() Kind { return KindImportPlanned }
 
-// ImportLoss is a group whose position or attachment cannot return.
+// ImportLoss is a group whose position or attachment cannot be restored.
 type ImportLoss struct {
 	Group  string `json:"group"`
-	Reason string `json:"reason"` // for people
+	Reason string `json:"reason"` // A human-readable explanation.
 }
 
 // ImportBytes limits the sum of batch.ImportSize in an ImportAppend that has more than one batch.
 const ImportBytes = 1 << 20
 
-// ImportAppend appends all its batches to a partition of an import, or none. Batches that are there already are
-// skipped.
+// ImportAppend appends all its batches to one partition of an import, or none. It skips batches that are already
+// stored, and fails with `conflict` if the next batch does not start at the partition's end. Ordering, the window,
+// quotas and batch limits are the same as for PUBLISH. Several batches may total 1 MiB, counted uncompressed with 400
+// extra bytes each.
+//
+// When the node's disk is nearly full, the request fails with `overloaded`, and after 10 s with `full` unless the topic
+// is tiered. It also fails with `overloaded` while a working archive is so far behind that it could develop a gap.
+//
+// The broker validates the records and keeps their offsets and times. The caller becomes the publisher, and the
+// original publisher moves into an origin with the reason `restored`. A dead letter keeps its origin, whose reason
+// gains the prefix `restored: `. Its group lists it only under the old name, and only if the caller has `manage` on
+// that group. A group's position is lost if the caller lacked that permission during any append.
 type ImportAppend struct {
 	Name      string
 	ID        uint64
 	Partition uint32
-	Batches   []byte // stored batches as the source has them, with consecutive offsets
+
+	// Stored batches with consecutive offsets. A gap is a batch whose records are all removed.
+	Batches []byte
 }
 
 func (*ImportAppend) Kind() Kind { return KindImportAppend }
@@ -138,16 +160,16 @@ func (m *ImportAppend) fields(f *codec.Fields) {
 	f.BinInPlace(&m.Batches, math.MaxInt32)
 }
 
-// ImportEnd gives a complete import its name, its settings and the positions of groups, all at once.
+// ImportEnd atomically gives an imported topic its name, settings and group positions. It fails with `conflict` if
+// records are missing or the plan has changed.
 type ImportEnd struct {
 	Name string    `json:"name" max:"255"`
 	ID   uint64    `json:"id"`
 	Spec TopicSpec `json:"spec"`
 
-	// Digest is that of an ImportPlanned. The request fails with CodeConflict if that plan does not hold any more.
-	Digest []byte `json:"digest" max:"32"`
+	Digest []byte `json:"digest" max:"32"` // The digest from IMPORT_PLANNED.
 
-	// AllowOthers accepts that existing groups match a copy, and get all its records.
+	// Accept that existing groups match an import without positions, and receive all its records.
 	AllowOthers bool `json:"allow_others"`
 }
 
@@ -156,11 +178,13 @@ func (*ImportEnd) Kind() Kind { return KindImportEnd }
 // AuditDetail implements ChangeRequest.
 func (m *ImportEnd) AuditDetail() (resource, detail string) { return m.Name, describe(&m.Spec, nil) }
 
-// ImportAbort drops an unfinished import with its records, and frees its name. With the ID 0 it means whichever import
-// has the name, and fails with CodeNotFound if there is none.
+// ImportAbort discards any identity's unfinished import and frees its name. It requires `manage`, and fails with
+// `conflict` if the import has ended.
 type ImportAbort struct {
 	Name string `json:"name" max:"255"`
-	ID   uint64 `json:"id"`
+
+	// 0 selects whichever import has the name, and fails with `not_found` if there is none.
+	ID uint64 `json:"id"`
 }
 
 func (*ImportAbort) Kind() Kind { return KindImportAbort }

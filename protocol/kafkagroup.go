@@ -5,18 +5,19 @@ import (
 	"strings"
 )
 
-// KafkaGroupInfo describes what only a group of Kafka clients has. State and Waiting come from the leader, so they are
-// zero in lists, and if the leader does not answer.
+// KafkaGroupInfo holds the properties that only a Kafka group has. The state and `waiting` come from the leader, so
+// they are zero in lists and when the leader does not respond.
 type KafkaGroupInfo struct {
-	Protocol string `json:"protocol" doc:"The group.protocol of its current or last members: classic or consumer."`
-	Assignor string `json:"assignor" doc:"What assigns the partitions, such as uniform or range."`
-	Epoch    uint32 `json:"epoch" doc:"Rises with each rebalance. The classic protocol calls it the generation."`
-	State    string `json:"state,omitempty" doc:"Kafka's word, such as Stable, if the leader answers. Not in lists."`
-	Waiting  bool   `json:"waiting,omitempty" doc:"Consumers of the other protocol wait until the group is empty."`
+	Protocol string `json:"protocol" doc:"The group.protocol of the current or last members: classic or consumer."`
+	Assignor string `json:"assignor" doc:"The partition assignor, such as uniform or range."`
+	Epoch    uint32 `json:"epoch" doc:"Increases with each rebalance. The classic protocol calls it the generation."`
+	State    string `json:"state,omitempty" doc:"The Kafka group state, such as Stable. Not in lists."`
+	Waiting  bool   `json:"waiting,omitempty" doc:"Consumers of the other protocol are waiting for the group to empty."`
 
-	// Assignments are not part of the members, because a frame cannot be nested that deep.
-	Assignments []KafkaAssignment `json:"assignments,omitempty" doc:"Of the listed members, in topics that you may use."`
-	More        bool              `json:"more,omitempty" doc:"The assignments were cut off after 10,000 partitions."`
+	// They are separate from the members because of the nesting limit.
+	Assignments []KafkaAssignment `json:"assignments,omitempty" doc:"For the listed members, in permitted topics."`
+
+	More bool `json:"more,omitempty" doc:"The assignments were truncated at 10,000 partitions."`
 }
 
 // AssignedTo describes the partitions of a member for people, such as "orders/0-2,7 refunds/1". It is "" for none.
@@ -30,9 +31,9 @@ func (g *KafkaGroupInfo) AssignedTo(memberID string) string {
 	return strings.Join(topics, " ")
 }
 
-// KafkaAssignment is the partitions that a member of a Kafka group has in one topic.
+// KafkaAssignment lists the partitions of one topic that are assigned to a Kafka group member.
 type KafkaAssignment struct {
-	Member     string   `json:"member" doc:"The id in the list of members."`
+	Member     string   `json:"member" doc:"The member's ID."`
 	Topic      string   `json:"topic"`
 	Partitions []uint32 `json:"partitions" doc:"In ascending order."`
 }

@@ -13,7 +13,7 @@ type Kind uint8
 // kindInfo describes a kind.
 type kindInfo struct {
 	kind   Kind
-	name   string         // the name in PROTOCOL.md
+	name   string         // the name in the frame catalog
 	empty  func() Message // makes an empty message
 	strict bool           // an unknown field is an error; set for management requests
 }
@@ -104,7 +104,7 @@ func (k Kind) Management() bool {
 	return k.Known() && !ok
 }
 
-// String is the kind's name in PROTOCOL.md or docs/internals/links.md.
+// String is the kind's name in docs/reference/frames.md or docs/internals/links.md.
 func (k Kind) String() string {
 	if k.Known() {
 		return kinds[k].name

@@ -9,11 +9,11 @@ import (
 const (
 	KindLeaseJoin   Kind = 128
 	KindLeaseLeave  Kind = 129
-	KindLeaseSettle Kind = 130 // answered by KindSettled
+	KindLeaseSettle Kind = 130 // response: KindSettled
 	KindLeaseReturn Kind = 131
 	KindLeaseAssign Kind = 132 // from the leader, request id 0
 	KindLeaseEnd    Kind = 133 // from the leader, request id 0
-	KindLeaseCount  Kind = 134 // answered by KindLeaseCounts
+	KindLeaseCount  Kind = 134 // response: KindLeaseCounts
 	KindLeaseCounts Kind = 135
 )
 

@@ -7,9 +7,9 @@ import (
 
 // Kinds of messages in this file. Nodes send them on a link of purpose group, from cluster version 4 on.
 const (
-	KindLeaseFind    Kind = 142 // answered by KindLeasesFound
+	KindLeaseFind    Kind = 142 // response: KindLeasesFound
 	KindLeasesFound  Kind = 143
-	KindLeaseOperate Kind = 144 // answered by KindSettled, which lists the records that were left alone
+	KindLeaseOperate Kind = 144 // response: KindSettled, which lists the records that were left alone
 )
 
 var leaseOperatorKinds = []kindInfo{

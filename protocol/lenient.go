@@ -86,7 +86,7 @@ func canonical(kind Kind, body []byte) ([]byte, error) {
 
 var wordStart = regexp.MustCompile(`([a-z])([A-Z])`)
 
-// fieldName returns the name in PROTOCOL.md of the field at a path of codec.ReadLenient, or "".
+// fieldName returns the wire name of the field at a path of codec.ReadLenient, or "".
 func fieldName(m Message, path []int) (name string) {
 	if _, ok := m.(positional); !ok || len(path) == 0 {
 		return ""

@@ -56,7 +56,7 @@ var lenients = []lenient{
 }
 
 func TestLenient(t *testing.T) {
-	golden(t, "testdata/lenient.json", lenients)
+	checkGolden(t, "testdata/lenient.json", lenients)
 	for _, c := range lenients {
 		if m, err := fromClient(raw(t, c.Body)); err != nil || !bytes.Equal(body(m, 1), raw(t, c.Canonical)) {
 			t.Errorf("%s: %+v, %v", c.Name, m, err)

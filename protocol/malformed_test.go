@@ -116,7 +116,7 @@ const publishHead = "951001c410" + "00000000000000000000000000000000" + "c2"
 
 // TestInvalid is P-06 for whole frames: testdata/invalid.json.
 func TestInvalid(t *testing.T) {
-	golden(t, "testdata/invalid.json", invalids)
+	checkGolden(t, "testdata/invalid.json", invalids)
 	for _, c := range invalids {
 		b := raw(t, c.Body)
 		_, m, err := protocol.Decode(b)

@@ -2,8 +2,8 @@ package protocol
 
 import "github.com/waxwing-mq/waxwing/internal/codec"
 
-// KindMembers comes from the broker, with request ID 0.
-const KindMembers Kind = 163
+// KindMembers identifies Members.
+const KindMembers Kind = 163 // sent by the broker with request ID 0
 
 var membersKinds = []kindInfo{kindOf[Members]("MEMBERS")}
 
@@ -13,10 +13,19 @@ const FeatureMembers = "members"
 // MemberAddressesMax is the most addresses that Members has.
 const MemberAddressesMax = 64
 
-// Members tells a client where else it can reach its cluster. Each list replaces the one before.
+// Members lists the addresses at which a client can reach its cluster. With the feature `members`, the broker sends it
+// before the first response and after each change. A node sends none while it is fenced, has no quorum or has no peer
+// port, so a client MUST NOT wait for it.
+//
+//   - Each list replaces the previous one. A client that moves to another cluster MUST discard its list.
+//   - A client MUST verify a discovered address like any other. It MUST send nothing but HELLO until WELCOME shows the
+//     list's cluster ID and no `replaced_by`.
+//   - On each reconnect, a client SHOULD resolve its configured servers again and give them a head start of 1 s. If one
+//     of them rejects it permanently, it SHOULD NOT try discovered addresses.
+//   - Any address may be unreachable, so connection attempts SHOULD overlap, starting 250 ms apart.
 type Members struct {
-	Cluster   string   // the addresses count only for the cluster with this ID
-	Addresses []string // HOST:PORT at which clients reach each voter, sorted
+	Cluster   string   // The ID of the cluster to which the addresses belong.
+	Addresses []string // The client address (HOST:PORT) of each voter, sorted.
 }
 
 func (*Members) Kind() Kind { return KindMembers }

@@ -8,7 +8,7 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindPeerHello   Kind = 112 // from a node: first frame of a link; answered by KindPeerWelcome or KindRefused
+	KindPeerHello   Kind = 112 // from a node: first frame of a link; response: KindPeerWelcome or KindRefused
 	KindPeerWelcome Kind = 113
 )
 

@@ -9,7 +9,7 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindPlainPublish   Kind = 206 // answered by KindPlainPublished
+	KindPlainPublish   Kind = 206 // response: KindPlainPublished
 	KindPlainPublished Kind = 207
 )
 
@@ -18,18 +18,26 @@ var plainPublishKinds = []kindInfo{
 	kindOf[PlainPublished]("PLAIN_PUBLISHED"),
 }
 
-// PlainPublish appends all its batches to one topic, or none. It is for clients that keep no producer id and no
-// sequences. Without a Key the broker remembers nothing, and stores a repeat again.
+// PlainPublish appends all its batches to one topic, or none. It serves clients that keep no producer ID or sequences,
+// such as the HTTPS API. Permissions, limits and `auto_create` are the same as for PUBLISH.
+//
+// Without a key, a repeated request is stored again. The broker remembers the key of a stored request for ten minutes
+// per identity, and rejects new keys with `limit` when it cannot remember more. A repeat fails with `conflict` if the
+// topic was removed after the key's first use, unless a restore brought its records back. See
+// "Idempotency keys" in PROTOCOL.md.
 type PlainPublish struct {
 	Topic       string
-	Incarnation uint64   // the incarnation that the topic must have; 0 accepts any
-	Key         [16]byte // the idempotency key; zero means none
-	Digest      [16]byte // tells a repeat from another request with the same Key
-	Memo        uint64   // any value; the answer to a repeat returns the Memo of the first request
-	Batches     []PlainBatch
+	Incarnation uint64   // The required topic incarnation. 0 accepts any.
+	Key         [16]byte // The idempotency key. All zeros means none.
 
-	// UntracedDigest is a digest that leaves out trace headers; a repeat may match it instead of Digest. If it is zero,
-	// the broker derives it for a single record.
+	// A request with a known key is a repeat if its digest matches. Otherwise it fails with `conflict`.
+	Digest [16]byte
+
+	Memo    uint64       // Any value. The broker stores it with the key.
+	Batches []PlainBatch // At least one. Several batches may be for the same partition.
+
+	// Optional. A digest without trace headers, which a repeat may match instead of `digest`. If it is all zeros, the
+	// broker derives it.
 	UntracedDigest [16]byte
 }
 
@@ -49,8 +57,8 @@ func (m *PlainPublish) fields(f *codec.Fields) {
 // PlainBatch is one batch for one partition.
 type PlainBatch struct {
 	Partition uint32
-	Count     uint32
-	Records   []byte // see package batch
+	Count     uint32 // The exact number of records in the blob.
+	Records   []byte // The blob.
 }
 
 func (b *PlainBatch) fields(f *codec.Fields) {
@@ -59,13 +67,13 @@ func (b *PlainBatch) fields(f *codec.Fields) {
 	f.BinInPlace(&b.Records, math.MaxInt32)
 }
 
-// PlainPublished answers PlainPublish.
+// PlainPublished is the response to PLAIN_PUBLISH.
 type PlainPublished struct {
 	Applied   uint64
-	Duplicate bool  // the broker knew the key; the following fields describe the first request
-	TimeMs    int64 // append time, unix ms
+	Duplicate bool  // The request is a repeat, and the following fields describe the original.
+	TimeMs    int64 // The append time, in Unix ms.
 	Memo      uint64
-	Offsets   []int64 // the offset of the first record of each batch
+	Offsets   []int64 // The offset of each batch's first record.
 }
 
 func (*PlainPublished) Kind() Kind { return KindPlainPublished }

@@ -2,9 +2,9 @@ package protocol
 
 // Kinds of messages in this file.
 const (
-	KindTopicPreview Kind = 108 // answered by KindTopicLoss
+	KindTopicPreview Kind = 108 // response: KindTopicLoss
 	KindTopicLoss    Kind = 109
-	KindGroupPreview Kind = 125 // answered by KindTopicLoss
+	KindGroupPreview Kind = 125 // response: KindTopicLoss
 )
 
 var previewKinds = []kindInfo{
@@ -13,19 +13,19 @@ var previewKinds = []kindInfo{
 	requestOf[GroupPreview]("GROUP_PREVIEW"),
 }
 
-// TopicPreview asks what TopicDelete would delete, or with Purge what a TopicPurge of all records would. It changes
-// nothing.
+// TopicPreview reports what TOPIC_DELETE would delete, using a linearizable read. It requires `manage`, and fails with
+// `conflict` if the topic is protected.
 type TopicPreview struct {
 	Name  string `json:"name" max:"255"`
-	Purge bool   `json:"purge"`
+	Purge bool   `json:"purge"` // Preview a TOPIC_PURGE of all records instead.
 
-	// Alter asks about a TopicAlter with Spec and Reset instead. If that deletes nothing sooner, the answer has no lines.
-	Alter bool      `json:"alter"`
+	// Preview a TOPIC_ALTER with `spec` and `reset` instead. If it deletes nothing sooner, the response has no lines.
+	Alter bool `json:"alter"`
+
 	Spec  TopicSpec `json:"spec"`
 	Reset []string  `json:"reset" max:"64,64"`
 
-	// Detach asks about a TopicDetach of this group instead.
-	Detach string `json:"detach" max:"255"`
+	Detach string `json:"detach" max:"255"` // Preview a TOPIC_DETACH of this group instead.
 }
 
 func (*TopicPreview) Kind() Kind { return KindTopicPreview }
@@ -33,14 +33,14 @@ func (*TopicPreview) Kind() Kind { return KindTopicPreview }
 // AfterIndex makes a node catch up first. One that is behind would report too few records.
 func (*TopicPreview) AfterIndex() uint64 { return AfterLinearizable }
 
-// GroupPreview asks what GroupDelete would delete. It changes nothing, and does not need the permission manage.
+// GroupPreview reports what queues would delete after GROUP_DELETE, using a linearizable read. It requires `describe`,
+// `consume` or `manage` on the group, or `admin`. The response omits queues that the caller may not see. Settings that
+// require a later cluster version fail with `conflict`.
 type GroupPreview struct {
 	Name string `json:"name" max:"255"`
 
-	// Create or Alter ask about a GroupCreate or a GroupAlter instead. They also fail if the settings are invalid, or need
-	// a later cluster version.
-	Create bool      `json:"create"`
-	Alter  bool      `json:"alter"`
+	Create bool      `json:"create"` // Only validate `spec` for a GROUP_CREATE. The response is empty.
+	Alter  bool      `json:"alter"`  // Preview a GROUP_ALTER with `spec` and `reset` instead.
 	Spec   GroupSpec `json:"spec"`
 	Reset  []string  `json:"reset" max:"64,64"`
 }
@@ -50,23 +50,21 @@ func (*GroupPreview) Kind() Kind { return KindGroupPreview }
 // AfterIndex makes a node catch up first, as for TopicPreview.
 func (*GroupPreview) AfterIndex() uint64 { return AfterLinearizable }
 
-// TopicLoss says which records a change of a topic or a group would delete.
+// TopicLoss reports which records a change to a topic or group would delete.
 type TopicLoss struct {
-	// Incarnation tells the topic apart from a later one with the same name. It is 0 for a group.
+	// Send it with the removal or purge to protect a newer topic with the same name. It is 0 for a group.
 	Incarnation uint64 `json:"incarnation"`
 
-	// Lines say how many records go, which groups have not finished them, and whether the archive could bring them
-	// back. They are for people, and their words may change.
+	// A human-readable summary of the records, the groups that have not finished them, and what the archive could restore.
+	// The wording may change.
 	Lines []string `json:"lines"`
 
-	// Restored says that a restore has made the topic, and may have given it other settings than it had before.
-	Restored bool `json:"restored,omitzero"`
+	Restored bool `json:"restored,omitzero"` // The topic was created by a restore, which may have changed its settings.
 
-	// Deletes says that the change may delete stored records at once.
-	Deletes bool `json:"deletes,omitzero"`
+	Deletes bool `json:"deletes,omitzero"` // The change may delete stored records immediately.
 
-	// Confirm is an opaque token. A purge that has it stops at the ends of this preview. Any other change fails with
-	// CodeConflict if it would take more than this preview says. Brokers before 0.4.0 send none.
+	// An opaque token. A purge that carries it stops at the end offsets of this preview. Any other change fails with
+	// `conflict` if it would delete more than previewed. Brokers before 0.4.0 send none.
 	Confirm string `json:"confirm,omitzero"`
 }
 

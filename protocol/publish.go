@@ -9,10 +9,10 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindPublish   Kind = 16 // answered by KindPublished
+	KindPublish   Kind = 16 // response: KindPublished
 	KindPublished Kind = 17
 
-	KindTopicResolve   Kind = 184 // answered by KindTopicsResolved
+	KindTopicResolve   Kind = 184 // response: KindTopicsResolved
 	KindTopicsResolved Kind = 185
 )
 
@@ -30,12 +30,23 @@ const (
 	atomicBytes        = 1 << 20 // see Limits.AtomicBytes
 )
 
-// Publish carries batches of one producer for any partitions. They are appended in this order, and each has its own
-// outcome.
+// Publish appends one producer's batches to any partitions, in order, as a single command in the log. It requires
+// `publish` on each topic, and one policy version decides for all of them. See "Producers" in PROTOCOL.md.
+//
+// PUBLISHED reports an outcome for each batch, whereas ERROR applies to all batches. If the request is atomic or has
+// only one batch, every failure is an ERROR.
+//
+// The broker creates missing topics that the policy's `auto_create` covers, and keeps them even if it then rejects the
+// batches. It reads no further frames meanwhile, so a pipelining client SHOULD send TOPIC_RESOLVE first. A batch that
+// names an incarnation never creates a topic, and fails with `recreated` instead.
 type Publish struct {
-	Producer [16]byte // chosen by the client at random
-	Atomic   bool     // append all batches or none; a repeat must have the same batches
-	Batches  []PublishBatch
+	Producer [16]byte // The producer ID, which the client chooses at random.
+
+	// Append all batches or none. An atomic request has at most 128 batches, for different partitions, with records
+	// totaling at most 1 MiB or `record_bytes`, whichever is larger.
+	Atomic bool
+
+	Batches []PublishBatch // At least one.
 }
 
 func (*Publish) Kind() Kind { return KindPublish }
@@ -47,16 +58,27 @@ func (m *Publish) fields(f *codec.Fields) {
 
 // PublishBatch is one batch for one partition.
 type PublishBatch struct {
-	Topic       string
-	Partition   uint32
-	Incarnation uint64 // the incarnation that the topic must have; 0 accepts any. See also IncarnationWelcomed
-	Epoch       uint64
-	Sequence    uint64 // the first record's sequence, counted from 0 per producer, partition and epoch
-	Acked       uint64 // the producer will not repeat records below this sequence
-	Expects     bool   // append only if the first record gets the offset Expect
-	Expect      int64
-	Count       uint32
-	Records     []byte // see package batch
+	Topic     string
+	Partition uint32
+
+	// The required topic incarnation. 0 accepts any, and 2^53-1 stands for the one in WELCOME.
+	Incarnation uint64
+
+	Epoch uint64 // The producer's epoch in this partition.
+
+	// The first record's sequence, counted from 0 per producer, partition and epoch.
+	Sequence uint64
+
+	// The producer will not resend records below this sequence. 0 is always correct.
+	Acked uint64
+
+	Expects bool // Whether `expect` applies.
+
+	// The offset that the first record must receive. Otherwise the batch fails with `conflict`.
+	Expect int64
+
+	Count   uint32 // The exact number of records in the blob.
+	Records []byte // The blob.
 }
 
 func (b *PublishBatch) fields(f *codec.Fields) {
@@ -69,11 +91,15 @@ func (b *PublishBatch) fields(f *codec.Fields) {
 	f.BinInPlace(&b.Records, math.MaxInt32)
 }
 
-// Published answers Publish. A Publish that is atomic or has one batch never gets Errors: Error answers it instead.
+// Published is the response to PUBLISH.
 type Published struct {
 	Applied uint64
-	Batches []PublishedBatch // one for each batch of the request; zero for those in Errors
-	Errors  []Error          // one for each batch that failed, sorted by Part
+
+	// One entry per batch of the request. Entries of failed batches are meaningless.
+	Batches []PublishedBatch
+
+	// One entry per batch whose outcome is rejected or unknown, sorted by `part`.
+	Errors []Error
 }
 
 func (*Published) Kind() Kind { return KindPublished }
@@ -83,12 +109,14 @@ func (m *Published) fields(f *codec.Fields) {
 	codec.Structs(f, &m.Errors, FramePartitionsMax, (*Error).fields)
 }
 
-// PublishedBatch says where a batch is stored.
+// PublishedBatch reports where a batch is stored.
 type PublishedBatch struct {
 	Incarnation uint64
-	Offset      int64 // the offset of the first record
-	TimeMs      int64 // append time, unix ms
-	Duplicate   bool  // the broker had this sequence already; Offset is the original one
+	Offset      int64 // The offset of the first record.
+	TimeMs      int64 // The append time, in Unix ms.
+
+	// The batch was already in the log, and the offset and time are the original ones.
+	Duplicate bool
 }
 
 func (b *PublishedBatch) fields(f *codec.Fields) {
@@ -98,11 +126,15 @@ func (b *PublishedBatch) fields(f *codec.Fields) {
 	f.Bool(&b.Duplicate)
 }
 
-// TopicResolve asks for the incarnation and the number of partitions of topics, which a publisher needs.
+// TopicResolve looks up the incarnation and partition count of topics. It requires `publish` on each topic. An ERROR
+// applies to all names, and if there is only one name, every failure is an ERROR.
 type TopicResolve struct {
-	Names  []string
-	Create bool // create missing topics if an auto_create rule covers them
-	After  uint64
+	Names []string
+
+	// Create missing topics that the policy's `auto_create` covers.
+	Create bool
+
+	After uint64
 }
 
 func (*TopicResolve) Kind() Kind { return KindTopicResolve }
@@ -114,11 +146,11 @@ func (m *TopicResolve) fields(f *codec.Fields) {
 
 func (m *TopicResolve) AfterIndex() uint64 { return m.After }
 
-// TopicsResolved answers TopicResolve. A request for one name never gets Errors: Error answers it instead.
+// TopicsResolved is the response to TOPIC_RESOLVE.
 type TopicsResolved struct {
 	Applied uint64
-	Topics  []ResolvedTopic // one for each name; zero for those in Errors
-	Errors  []Error         // one for each name that failed, sorted by Part
+	Topics  []ResolvedTopic // One entry per name. Entries of failed names are meaningless.
+	Errors  []Error         // One entry per failed name, sorted by `part`.
 }
 
 func (*TopicsResolved) Kind() Kind { return KindTopicsResolved }
@@ -131,7 +163,7 @@ func (m *TopicsResolved) fields(f *codec.Fields) {
 // ResolvedTopic describes a topic to a publisher.
 type ResolvedTopic struct {
 	Incarnation uint64
-	Partitions  uint32
+	Partitions  uint32 // The number of partitions.
 }
 
 // A client can publish one batch before it has read Welcome, to the topic that Welcome will describe.

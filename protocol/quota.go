@@ -9,7 +9,7 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindTrafficList Kind = 160 // also from a node, on a link of purpose request; answered by KindTraffic
+	KindTrafficList Kind = 160 // also sent between nodes; response: KindTraffic
 	KindTraffic     Kind = 161
 	KindPeerUsage   Kind = 162 // from a node, on a link of purpose request; no answer
 )
@@ -27,16 +27,16 @@ const (
 	QuotaStorage = "storage" // stored bytes of some topics together
 )
 
-// Quota is one limit that the policy sets.
+// Quota is a limit that the policy sets.
 type Quota struct {
 	Name  string `json:"name" enum:"publish,read,storage"`
-	Bytes uint64 `json:"bytes" doc:"For publish and read: per second. 0 means unlimited."`
-	Used  uint64 `json:"used,omitzero" doc:"For storage: the bytes that its topics have now."`
+	Bytes uint64 `json:"bytes" doc:"Per second for publish and read. 0 means unlimited."`
+	Used  uint64 `json:"used,omitzero" doc:"For storage, the current size of the quota's topics."`
 	Rule  string `json:"rule"`
-	Line  uint64 `json:"line" doc:"Where the policy says so."`
+	Line  uint64 `json:"line" doc:"The line in the policy."`
 }
 
-// String returns the quota for people.
+// String returns the quota in human-readable form.
 func (q Quota) String() string {
 	text := fmt.Sprint(q.Name, ": ", units.Bytes(q.Bytes))
 	switch {
@@ -54,28 +54,28 @@ func (q Quota) String() string {
 	return fmt.Sprintf("%s (%s, line %d)", text, q.Rule, q.Line)
 }
 
-// TrafficList asks for the traffic of the identities after From, sorted by identity, at most ClientsMax.
+// TrafficList lists the traffic of identities across all nodes. It requires `observe`.
 type TrafficList struct {
-	From string `json:"from" max:"2048"`
+	From string `json:"from" max:"2048"` // List the identities after this one.
 }
 
 func (*TrafficList) Kind() Kind { return KindTrafficList }
 
-// Traffic answers TrafficList.
+// Traffic is the response to TRAFFIC_LIST.
 type Traffic struct {
-	Identities []IdentityTraffic `json:"identities"`
-	More       bool              `json:"more"`   // the list continues after the last identity
-	Silent     []string          `json:"silent"` // nodes that did not answer; their share is missing
+	Identities []IdentityTraffic `json:"identities"` // At most 250, sorted by identity.
+	More       bool              `json:"more"`
+	Silent     []string          `json:"silent"` // The nodes that did not respond. Their share is missing.
 }
 
 func (*Traffic) Kind() Kind { return KindTraffic }
 
-// IdentityTraffic is what an identity publishes and reads, over all nodes and protocols.
+// IdentityTraffic is an identity's traffic across all nodes and protocols.
 type IdentityTraffic struct {
 	Identity    string `json:"identity"`
 	Connections uint64 `json:"connections"`
-	Publish     Flow   `json:"publish" doc:"Records before compression, including refused ones."`
-	Read        Flow   `json:"read" doc:"Records as they are sent."`
+	Publish     Flow   `json:"publish" doc:"Published records before compression, including rejected ones."`
+	Read        Flow   `json:"read" doc:"Delivered records, as they are sent."`
 }
 
 // BusiestFirst orders identities by their current traffic, then by name.
@@ -84,12 +84,12 @@ func BusiestFirst(a, b IdentityTraffic) int {
 		a.Publish.BytesPerSecond+a.Read.BytesPerSecond), cmp.Compare(a.Identity, b.Identity))
 }
 
-// Flow is the traffic of an identity in one direction.
+// Flow is an identity's traffic in one direction.
 type Flow struct {
-	Bytes          uint64 `json:"bytes" doc:"Since the nodes started, or last forgot the idle identity."`
-	BytesPerSecond uint64 `json:"bytes_per_second" doc:"In the last 5 seconds."`
-	Quota          uint64 `json:"quota" doc:"Bytes per second; for reads, on each node. 0 means unlimited."`
-	Throttled      bool   `json:"throttled" doc:"The quota has slowed the identity down in the last 5 seconds."`
+	Bytes          uint64 `json:"bytes" doc:"The total since the nodes started or last evicted the idle identity."`
+	BytesPerSecond uint64 `json:"bytes_per_second" doc:"The rate in the last 5 seconds."`
+	Quota          uint64 `json:"quota" doc:"Bytes per second, per node for reads. 0 means unlimited."`
+	Throttled      bool   `json:"throttled" doc:"The quota throttled the identity in the last 5 seconds."`
 }
 
 // PeerUsage tells another node what identities with a publish quota have published since the last such message.

@@ -12,11 +12,11 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindRevoke      Kind = 56 // add or remove; answered by KindRevoked
-	KindRevokeList  Kind = 57 // answered by KindRevocations
+	KindRevoke      Kind = 56 // response: KindRevoked
+	KindRevokeList  Kind = 57 // response: KindRevocations
 	KindRevocations Kind = 58
 	KindRevoked     Kind = 123
-	KindPeerSeen    Kind = 124 // from a node, on a link of purpose request; answered by KindRevoked
+	KindPeerSeen    Kind = 124 // from a node, on a link of purpose request; response: KindRevoked
 )
 
 var revocationKinds = []kindInfo{
@@ -37,17 +37,17 @@ const (
 	RevokeSerial   RevocationKind = 3 // serial, lower-case hex, with its issuer
 )
 
-// Revocation is an entry of the revocation list. It names exactly one of an identity, a key, or a certificate by its
-// serial number and issuer.
+// Revocation is an entry in the revocation list. It names exactly one of an identity, a key, or a certificate by serial
+// number and issuer.
 type Revocation struct {
-	Identity string `json:"identity,omitempty" max:"2048" doc:"Such as spiffe://example.org/client/orders."`
-	SPKI     string `json:"spki_sha256,omitempty" max:"128" doc:"SHA-256 of a public key, in hexadecimal."`
-	Serial   string `json:"serial,omitempty" max:"2048" doc:"Of a certificate, in hexadecimal; it needs issuer."`
-	Issuer   string `json:"issuer,omitempty" max:"4096" doc:"As in RFC 4514, or as OpenSSL prints it."`
+	Identity string `json:"identity,omitempty" max:"2048" doc:"An identity, such as spiffe://example.org/client/orders."`
+	SPKI     string `json:"spki_sha256,omitempty" max:"128" doc:"The SHA-256 of a public key, in hexadecimal."`
+	Serial   string `json:"serial,omitempty" max:"2048" doc:"A hexadecimal certificate serial number. Requires issuer."`
+	Issuer   string `json:"issuer,omitempty" max:"4096" doc:"An RFC 4514 name, or the form that OpenSSL prints."`
 	Reason   string `json:"reason,omitempty" max:"512"`
 
-	By string    `json:"by,omitempty" max:"2048" doc:"Who added the entry. The broker sets it."`
-	At time.Time `json:"at,omitzero" doc:"When it was added. The broker sets it."`
+	By string    `json:"by,omitempty" max:"2048" doc:"The identity that added the entry. Set by the broker."`
+	At time.Time `json:"at,omitzero" doc:"When the entry was added. Set by the broker."`
 }
 
 // Target returns what the entry names. It writes numbers as the list has them: in lower case, without colons, and a
@@ -83,15 +83,28 @@ func hexDigits(text string) string {
 	return strings.ToLower(strings.Join(groups, ""))
 }
 
-// Revoke adds or removes an entry; both are idempotent.
+// Revoke adds or removes a revocation, and is idempotent. It requires `admin`. Open connections that match a new entry
+// are closed. A serial number also matches the certificate's renewals, and revoking the key of a certificate in CERTS
+// also revokes its serial number.
+//
+// The request fails with `invalid` if the entry is malformed, no node knows the issuer, or no certificate could map to
+// the identity. It fails with `lockout` if it would cut off the caller or leave no responsive majority.
 type Revoke struct {
-	Remove bool       `json:"remove"`
-	Force  bool       `json:"force"` // allow cutting off the caller or a majority, and names that no node knows
-	Entry  Revocation `json:"entry"`
+	// Remove the entry instead of adding it.
+	Remove bool `json:"remove"`
 
-	Descendants bool      `json:"descendants"` // also revoke the certificates enrolled with Entry's tokens, and so on
-	Since       time.Time `json:"since"`       // only Entry's tokens from this time on count; zero means all
-	DryRun      bool      `json:"dry_run"`     // report the effect, but change nothing
+	Force bool       `json:"force"` // Override `lockout` and the checks of the issuer and identity.
+	Entry Revocation `json:"entry"`
+
+	// Also revoke, in the same step, the tokens that the entry created, their certificates, and their descendants in turn.
+	// It cannot be combined with `remove`.
+	Descendants bool `json:"descendants"`
+
+	// With `descendants`, ignore tokens that the entry created before this time.
+	Since time.Time `json:"since"`
+
+	// Report the effect and change nothing. It cannot be combined with `remove`.
+	DryRun bool `json:"dry_run"`
 }
 
 func (*Revoke) Kind() Kind { return KindRevoke }
@@ -109,17 +122,17 @@ func (m *Revoke) AuditDetail() (resource, detail string) {
 	return value, detail
 }
 
-// RevokeList asks for the entries of the revocation list after the first Skip, in a fixed order.
+// RevokeList lists the revocations in a fixed order. It requires `admin`.
 type RevokeList struct {
 	After uint64 `json:"after"`
-	Skip  uint32 `json:"skip"`
+	Skip  uint32 `json:"skip"` // The number of entries to skip.
 }
 
 func (*RevokeList) Kind() Kind { return KindRevokeList }
 
 func (m *RevokeList) AfterIndex() uint64 { return m.After }
 
-// Revocations answers RevokeList. More is set if the list continues.
+// Revocations is the response to REVOKE_LIST.
 type Revocations struct {
 	Entries []Revocation `json:"entries"`
 	More    bool         `json:"more"`
@@ -127,25 +140,28 @@ type Revocations struct {
 
 func (*Revocations) Kind() Kind { return KindRevocations }
 
-// Revoked answers Revoke. An entry is on the list even if nobody has seen the identity or certificate, but then it may
-// be misspelt.
+// Revoked is the response to REVOKE. An entry is added even if no node has seen its identity, key or serial number, in
+// which case it may be misspelled.
 type Revoked struct {
-	Applied uint64   `json:"-" msgpack:"applied"` // as in OK
-	Seen    bool     `json:"seen" doc:"It has connected to a node since that started. If not, check the spelling."`
-	Named   bool     `json:"named,omitempty" doc:"A binding, member, token or scheduled record has exactly this identity."`
-	Silent  []string `json:"silent_nodes,omitempty" doc:"Nodes that did not answer."`
+	Applied uint64 `json:"-" msgpack:"applied"` // As in OK.
 
-	CutsCaller bool     `json:"cuts_off_caller,omitempty" doc:"The caller's own certificate is refused."`
-	CutsNodes  []string `json:"cuts_off_nodes,omitempty" doc:"Nodes that the others refuse."`
+	Seen  bool `json:"seen" doc:"A matching client has connected since a node started. If not, check the spelling."`
+	Named bool `json:"named,omitempty" doc:"A binding, member, token or scheduled record names exactly this identity."`
 
-	Certificates []CertInfo     `json:"certificates,omitempty" doc:"Descendants: the latest renewal of each."`
-	Tokens       []PendingToken `json:"tokens,omitempty" doc:"Unused tokens of the entry and of its descendants."`
-	Omitted      uint32         `json:"omitted,omitempty" doc:"Descendants that do not fit into these lists."`
+	Silent []string `json:"silent_nodes,omitempty" doc:"The nodes that did not respond."`
 
-	Issuer string `json:"issuer,omitempty" doc:"The entry's issuer as certificates name it, if a node knows it."`
+	CutsCaller bool     `json:"cuts_off_caller,omitempty" doc:"The entry matches the caller's certificate chain."`
+	CutsNodes  []string `json:"cuts_off_nodes,omitempty" doc:"The nodes whose certificate chain the entry matches."`
 
-	Issued   uint32 `json:"issued" doc:"How many certificates that the cluster has issued or renewed match the entry."`
-	Identity string `json:"identity,omitempty" doc:"The identity of the first of these."`
+	Certificates []CertInfo     `json:"certificates,omitempty" doc:"The latest renewal of each descendant."`
+	Tokens       []PendingToken `json:"tokens,omitempty" doc:"Unused tokens of the entry and its descendants."`
+
+	Omitted uint32 `json:"omitted,omitempty" doc:"The number of descendants that do not fit into these lists."`
+
+	Issuer string `json:"issuer,omitempty" doc:"The entry's issuer as it appears in certificates, if a node knows it."`
+
+	Issued   uint32 `json:"issued" doc:"The number of matching certificates that the cluster issued or renewed."`
+	Identity string `json:"identity,omitempty" doc:"The identity of the first of those certificates."`
 }
 
 func (*Revoked) Kind() Kind { return KindRevoked }

@@ -11,11 +11,11 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindSchedule       Kind = 20 // answered by KindScheduled
+	KindSchedule       Kind = 20 // response: KindScheduled
 	KindScheduled      Kind = 21
-	KindScheduleList   Kind = 22 // answered by KindSchedules
+	KindScheduleList   Kind = 22 // response: KindSchedules
 	KindSchedules      Kind = 23
-	KindScheduleCancel Kind = 29 // answered by KindOK
+	KindScheduleCancel Kind = 29 // response: KindOK
 )
 
 var scheduleKinds = []kindInfo{
@@ -26,19 +26,24 @@ var scheduleKinds = []kindInfo{
 	requestOf[ScheduleCancel]("SCHEDULE_CANCEL"),
 }
 
-// Schedule keeps a record until it is due, and then appends it to its partition. Fields are as in Publish; Sequence
-// counts the records that this producer has scheduled, whatever their topic.
+// Schedule stores one record and appends it to its partition when it is due. It requires `publish` on the topic, both
+// now and at the due time. If the publisher has lost the permission or is revoked by then, the broker holds the record
+// and retries later.
 type Schedule struct {
 	Topic       string
 	Partition   uint32
-	Incarnation uint64
-	DueMs       int64  // the due time in Unix ms; if it is 0, DelayMs applies
-	DelayMs     uint64 // counted from when the broker gets the request
-	Producer    [16]byte
-	Epoch       uint64
-	Sequence    uint64
-	Key, Digest [16]byte // as in PlainPublish
-	Records     []byte   // one record
+	Incarnation uint64 // The required topic incarnation. 0 accepts any.
+
+	// The due time in log time (Unix ms), at most a year ahead. If it is 0, `delay_ms` applies.
+	DueMs int64
+
+	DelayMs  uint64   // The delay from when the broker receives the request.
+	Producer [16]byte // As in PUBLISH.
+	Epoch    uint64
+	Sequence uint64   // Counts all records that this producer has scheduled, in any topic.
+	Key      [16]byte // As in PLAIN_PUBLISH.
+	Digest   [16]byte // As in PLAIN_PUBLISH.
+	Records  []byte   // A blob of one record.
 }
 
 func (*Schedule) Kind() Kind { return KindSchedule }
@@ -56,11 +61,14 @@ func (m *Schedule) fields(f *codec.Fields) {
 	f.Bin(&m.Records, math.MaxInt32)
 }
 
-// Scheduled answers Schedule.
+// Scheduled is the response to SCHEDULE.
 type Scheduled struct {
-	ID        uint64
-	DueMs     int64 // 0 for a duplicate whose record was already published or removed
-	Duplicate bool  // the broker had this sequence or key already
+	ID uint64 // The ID of the scheduled record.
+
+	// The due time. It is 0 for a duplicate whose record was already published or removed.
+	DueMs int64
+
+	Duplicate bool // The record was already scheduled.
 	Applied   uint64
 }
 
@@ -72,12 +80,11 @@ func (m *Scheduled) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Applied)
 }
 
-// ScheduleList asks for the scheduled records, sorted by ID. The page begins at the ID From, and has at most Max
-// records, or 1000 if Max is 0.
+// ScheduleList lists the caller's scheduled records in the order in which they were scheduled.
 type ScheduleList struct {
-	From  uint64 `json:"from"`
-	Max   uint32 `json:"max"`
-	All   bool   `json:"all"` // list the records of all identities, which needs the right admin
+	From  uint64 `json:"from"` // The first ID to list.
+	Max   uint32 `json:"max"`  // The page size. 0 means 1,000.
+	All   bool   `json:"all"`  // List the records of all identities, which requires `admin`.
 	After uint64 `json:"after"`
 }
 
@@ -85,20 +92,20 @@ func (*ScheduleList) Kind() Kind { return KindScheduleList }
 
 func (m *ScheduleList) AfterIndex() uint64 { return m.After }
 
-// ScheduledRecord is a record that waits for its due time.
+// ScheduledRecord is a record that is waiting for its due time.
 type ScheduledRecord struct {
 	ID        uint64    `json:"id"`
-	Topic     string    `json:"topic" doc:"Empty if it was deleted; the record is then dropped when it is due."`
+	Topic     string    `json:"topic" doc:"Empty if the topic was deleted, which cancels the record."`
 	Partition uint32    `json:"partition"`
 	Due       time.Time `json:"due"`
-	Created   time.Time `json:"created,omitzero"`
+	Created   time.Time `json:"created,omitzero" doc:"When the record was scheduled."`
 	Publisher string    `json:"publisher,omitempty"`
-	Postponed string    `json:"held,omitempty" doc:"Why it was not delivered when it was due."`
-	Next      time.Time `json:"next,omitzero" doc:"When the delivery is tried."`
-	Duplicate bool      `json:"duplicate,omitempty" doc:"An earlier attempt has scheduled it. Never set in a list."`
+	Postponed string    `json:"held,omitempty" doc:"Why the record was not published when it was due."`
+	Next      time.Time `json:"next,omitzero" doc:"The time of the next attempt to publish it."`
+	Duplicate bool      `json:"duplicate,omitempty" doc:"An earlier attempt scheduled the record. Never set in lists."`
 }
 
-// Schedules answers ScheduleList. More is set if the list continues after the last id.
+// Schedules is the response to SCHEDULE_LIST.
 type Schedules struct {
 	Records []ScheduledRecord `json:"records"`
 	More    bool              `json:"more"`
@@ -106,7 +113,7 @@ type Schedules struct {
 
 func (*Schedules) Kind() Kind { return KindSchedules }
 
-// ScheduleCancel removes a scheduled record. Records of another identity need admin.
+// ScheduleCancel removes a scheduled record. Canceling another identity's record requires `admin`.
 type ScheduleCancel struct {
 	ID uint64 `json:"id"`
 }

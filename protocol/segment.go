@@ -6,7 +6,7 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindSegmentRead Kind = 120 // from a node, on a link of purpose segments; answered by KindSegmentData
+	KindSegmentRead Kind = 120 // from a node, on a link of purpose segments; response: KindSegmentData
 	KindSegmentData Kind = 121
 )
 

@@ -9,12 +9,12 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindSubscribe   Kind = 24 // answered by KindSubscribed
+	KindSubscribe   Kind = 24 // response: KindSubscribed
 	KindSubscribed  Kind = 25
-	KindDeliver     Kind = 26 // from the broker, request id 0
-	KindRecords     Kind = 30 // from the broker, request id 0
-	KindCredit      Kind = 27 // from the client, no answer, request id 0
-	KindUnsubscribe Kind = 28 // answered by KindOK
+	KindDeliver     Kind = 26 // sent by the broker with request ID 0
+	KindRecords     Kind = 30 // sent by the broker with request ID 0
+	KindCredit      Kind = 27 // sent with request ID 0; no response
+	KindUnsubscribe Kind = 28 // response: KindOK
 )
 
 var subscribeKinds = []kindInfo{
@@ -26,29 +26,29 @@ var subscribeKinds = []kindInfo{
 	kindOf[Unsubscribe]("UNSUBSCRIBE"),
 }
 
-// AfterLinearizable as After asks for a linearizable answer: one that shows everything that was acknowledged, to any
-// client, before the request came.
+// AfterLinearizable as After requests a linearizable response, which reflects everything that was acknowledged to any
+// client before the request arrived.
 const AfterLinearizable = codec.SafeIntMax
 
-// StartKind says where a subscription starts.
+// StartKind selects where a subscription or group starts.
 type StartKind uint8
 
 // Starts.
 const (
-	StartLatest   StartKind = 0
-	StartEarliest StartKind = 1
-	StartOffset   StartKind = 2 // at the offset Value; needs exactly one partition
-	StartTime     StartKind = 3 // at the first record appended at or after Value, in Unix ms
-	StartTail     StartKind = 4 // at the last Value records of each partition
-	StartAgo      StartKind = 5 // at the first record appended at most Value ms before the current log time
+	StartLatest   StartKind = 0 // new records only
+	StartEarliest StartKind = 1 // the oldest record
+	StartOffset   StartKind = 2 // the offset `value`, which requires exactly one partition
+	StartTime     StartKind = 3 // the first record appended at or after `value`, in Unix ms
+	StartTail     StartKind = 4 // the last `value` records of each partition
+	StartAgo      StartKind = 5 // the first record appended at most `value` ms before the current log time
 )
 
-// Cursor is the offset at which one partition of a subscription continues after a reconnect.
+// Cursor is the position at which a subscription resumes in one partition.
 type Cursor struct {
 	Topic       string
 	Partition   uint32
 	Incarnation uint64
-	Offset      int64
+	Offset      int64 // The next record to deliver.
 }
 
 func (c *Cursor) fields(f *codec.Fields) {
@@ -58,18 +58,19 @@ func (c *Cursor) fields(f *codec.Fields) {
 	f.Int(&c.Offset)
 }
 
-// Subscribe opens a subscription; the client picks Sub, unique on its connection.
+// Subscribe opens a subscription. It requires `subscribe` on everything that the patterns match. See
+// "Subscriptions" in PROTOCOL.md.
 type Subscribe struct {
-	Sub           uint64
-	Patterns      []string // at most 64
+	Sub           uint64   // Chosen by the client, and unique on its connection.
+	Patterns      []string // At least one. Topics that do not exist yet join when they are created.
 	Start         StartKind
-	Value         int64
-	CreditBytes   uint64
-	CreditRecords uint64
-	Cursors       []Cursor // override Start for these partitions; at most CursorsMax
-	After         uint64   // wait until this index is applied
-	HasPartition  bool
-	OnlyPartition uint32 // with HasPartition: only this partition of the topics
+	Value         int64    // The argument of `start`.
+	CreditBytes   uint64   // The initial credit in bytes.
+	CreditRecords uint64   // The initial credit in records.
+	Cursors       []Cursor // The positions at which to resume. They override `start`.
+	After         uint64
+	HasPartition  bool   // Whether `only_partition` applies.
+	OnlyPartition uint32 // Read only this partition of each topic.
 }
 
 func (*Subscribe) Kind() Kind { return KindSubscribe }
@@ -88,13 +89,13 @@ func (m *Subscribe) fields(f *codec.Fields) {
 
 func (m *Subscribe) AfterIndex() uint64 { return m.After }
 
-// Assignment is one partition of a subscription and the range it held at SUBSCRIBE.
+// Assignment is one partition of a subscription.
 type Assignment struct {
 	Topic       string
 	Partition   uint32
 	Incarnation uint64
-	Start       int64 // first offset that will be delivered
-	End         int64 // next offset to be written, at the moment of subscribing
+	Start       int64 // The first offset that will be delivered.
+	End         int64 // The next offset to be written at the time of subscribing.
 }
 
 func (a *Assignment) fields(f *codec.Fields) {
@@ -105,9 +106,12 @@ func (a *Assignment) fields(f *codec.Fields) {
 	f.Int(&a.End)
 }
 
-// Subscribed answers Subscribe. A client that stops at the end stops when every partition has reached its End.
+// Subscribed is the response to SUBSCRIBE.
 type Subscribed struct {
-	Applied     uint64
+	Applied uint64
+
+	// In no particular order. The partition limit applies only to a SUBSCRIBE without cursors. If a resumed subscription
+	// has more partitions than fit into one frame, the rest follow as `assigned` events.
 	Assignments []Assignment
 }
 
@@ -123,14 +127,16 @@ const (
 	publisherBytesMax = 4096
 )
 
-// Deliver carries stored batches for some partitions of a subscription.
+// Deliver carries stored batches to a subscriber that does not use the feature `plain`.
 type Deliver struct {
-	Sub    uint64
-	TimeMs int64 // the log time of sending, in Unix ms; the client uses it to skip expired records
-	Parts  []DeliverPart
+	Sub uint64
 
-	// Publishers is the table that restores short batches (batch.Publishers). Only clients with FeatureShortBatches get
-	// it.
+	// The log time at sending, in Unix ms. The client uses it to skip expired records.
+	TimeMs int64
+
+	Parts []DeliverPart // At least one, each for a different partition.
+
+	// The table for restoring short batches. It is empty if the frame has none.
 	Publishers [][]byte
 }
 
@@ -142,16 +148,16 @@ func (m *Deliver) fields(f *codec.Fields) {
 	codec.List(f, &m.Publishers, publishersMax, func(f *codec.Fields, p *[]byte) { f.BinInPlace(p, publisherBytesMax) })
 }
 
-// DeliverPart has complete stored batches of one partition, in order. The client skips records below the offset that it
-// asked for.
+// DeliverPart contains whole stored batches of one partition, in order. The client skips records below the offset that
+// it requested.
 type DeliverPart struct {
 	Topic       string
 	Partition   uint32
 	Incarnation uint64
-	Next        int64  // offset after the last record in Batches
-	End         int64  // end of the partition as the broker knew it
-	Records     uint32 // records in Batches, as counted against credit
-	Batches     []byte // stored batches (package batch)
+	Next        int64  // The offset after the last record.
+	End         int64  // The end of the partition, as far as the broker knows.
+	Records     uint32 // The number of records charged against the credit.
+	Batches     []byte // Concatenated stored batches.
 }
 
 func (p *DeliverPart) fields(f *codec.Fields) {
@@ -164,7 +170,7 @@ func (p *DeliverPart) fields(f *codec.Fields) {
 	f.BinInPlace(&p.Batches, math.MaxInt32)
 }
 
-// Credit allows the broker to send more. It is added to the remaining credit.
+// Credit adds to a subscription's remaining credit. The broker ignores it if the subscription has ended.
 type Credit struct {
 	Sub     uint64
 	Bytes   uint64
@@ -178,12 +184,18 @@ func (m *Credit) fields(f *codec.Fields) {
 	codec.Uint(f, &m.Records)
 }
 
-// Unsubscribe ends a subscription, a membership or a responder. With HasHeld, a member lists the records that its
-// program received and has not settled; the others do not count as delivered.
+// Unsubscribe ends a subscription, group membership or responder. No delivery follows the response. The request also
+// succeeds if the subscription has already ended.
 type Unsubscribe struct {
-	Sub     uint64
+	Sub uint64
+
+	// Optional, together with `held`. Whether a leaving group member provides `held`.
 	HasHeld bool
-	Held    []HeldRecord
+
+	// The records that the application received and has not settled. They count as deliveries, but if there are several,
+	// none becomes dead before it has been delivered alone. The member's other records do not count as deliveries, and go
+	// to other members immediately.
+	Held []HeldRecord
 }
 
 func (*Unsubscribe) Kind() Kind { return KindUnsubscribe }
@@ -195,20 +207,26 @@ func (m *Unsubscribe) fields(f *codec.Fields) {
 // FeaturePlain makes subscriptions send Records instead of Deliver.
 const FeaturePlain = "plain"
 
-// Records is Deliver for a client that does not read stored batches. It has only the records that are to be handed out.
+// Records replaces DELIVER under the feature `plain`. It contains exactly the records to pass to the application: none
+// is expired, removed, aborted or below the requested offset.
 type Records struct {
-	Sub            uint64
-	Bytes, Records uint64 // the credit that this frame uses up
-	Runs           []Run
-	Positions      []Position // where the partitions stand after these runs
+	Sub   uint64
+	Bytes uint64 // The frame's cost in byte credit.
+
+	// The frame's cost in record credit, which can exceed the number of records in `runs`.
+	Records uint64
+
+	Runs      []Run      // May be empty.
+	Positions []Position // Where each partition continues after these runs.
 }
 
-// Position is how far a subscription is in a partition.
+// Position is a subscription's progress in a partition.
 type Position struct {
 	Topic       string
 	Partition   uint32
 	Incarnation uint64
-	Next, End   int64 // as in DeliverPart
+	Next        int64 // The next offset to read.
+	End         int64 // The end of the partition, as far as the broker knows.
 }
 
 func (p *Position) fields(f *codec.Fields) {

@@ -7,12 +7,12 @@ import (
 
 // Kinds of messages in this file.
 const (
-	KindTake           Kind = 210 // answered by KindTaken
+	KindTake           Kind = 210 // response: KindTaken
 	KindTaken          Kind = 211
-	KindTakeSettle     Kind = 212 // answered by KindTakeSettled
+	KindTakeSettle     Kind = 212 // response: KindTakeSettled
 	KindTakeSettled    Kind = 213
-	KindLeaseDetach    Kind = 214 // from a node, on a link of purpose group; answered by KindSettled
-	KindPeerTakeSettle Kind = 215 // from a node, on a link of purpose group; answered by KindTakeSettled
+	KindLeaseDetach    Kind = 214 // from a node, on a link of purpose group; response: KindSettled
+	KindPeerTakeSettle Kind = 215 // from a node, on a link of purpose group; response: KindTakeSettled
 )
 
 var takeKinds = []kindInfo{
@@ -30,13 +30,14 @@ const (
 	TakeWaitMsMax = 60_000
 )
 
-// Take leases records of a group to the client's identity. The leases are detached: they outlive the connection and
-// the leader. The client picks Sub as in Subscribe, and can end the wait with Unsubscribe.
+// Take leases records to the client's identity without a membership. It requires the same permissions as CONSUME. The
+// leases are detached: they survive the connection and leader changes until they are settled or expire. The broker
+// responds as soon as records are available and their leases are committed. UNSUBSCRIBE ends the wait.
 type Take struct {
-	Sub    uint64
+	Sub    uint64 // As in SUBSCRIBE. It can be reused after the response.
 	Group  string
-	Max    uint32 // the most records to lease
-	WaitMs uint64 // how long to wait for the first record
+	Max    uint32 // The maximum number of records, from 1 to 1,000.
+	WaitMs uint64 // How long to wait for the first record, at most 60,000.
 }
 
 func (*Take) Kind() Kind { return KindTake }
@@ -47,11 +48,12 @@ func (m *Take) fields(f *codec.Fields) {
 	codec.Uint(f, &m.WaitMs)
 }
 
-// Taken answers Take.
+// Taken is the response to TAKE.
 type Taken struct {
-	GroupID           uint64
-	Resets, AckWaitMs uint64 // as in Leased
-	Runs              []Run
+	GroupID   uint64
+	Resets    uint64 // As in LEASED.
+	AckWaitMs uint64 // As in LEASED.
+	Runs      []Run  // At most 1 MiB, or a single run.
 }
 
 func (*Taken) Kind() Kind { return KindTaken }
@@ -62,9 +64,9 @@ func (m *Taken) fields(f *codec.Fields) {
 
 // TakeSettlement settles one detached lease.
 type TakeSettlement struct {
-	GroupID    uint64     // as in Taken
-	Resets     uint64     // as in Leased
-	Settlement Settlement // with Count 1
+	GroupID    uint64     // As in TAKEN.
+	Resets     uint64     // As in TAKEN.
+	Settlement Settlement // Its `count` must be 1.
 }
 
 func (s *TakeSettlement) fields(f *codec.Fields) {
@@ -73,7 +75,8 @@ func (s *TakeSettlement) fields(f *codec.Fields) {
 	f.Struct(s.Settlement.fields)
 }
 
-// TakeSettle settles detached leases of the client's identity, on any connection.
+// TakeSettle settles detached leases of the client's identity, on any connection to any node. It requires the same
+// permissions as TAKE and follows the rules of SETTLE. A stale item fails with `conflict`.
 type TakeSettle struct {
 	Group string
 	Items []TakeSettlement
@@ -85,10 +88,10 @@ func (m *TakeSettle) fields(f *codec.Fields) {
 	codec.Structs(f, &m.Items, TakeMax, (*TakeSettlement).fields)
 }
 
-// TakeSettled answers TakeSettle. Items without an error are done.
+// TakeSettled is the response to TAKE_SETTLE. Items without an error have succeeded.
 type TakeSettled struct {
 	Applied uint64
-	Errors  []Error // Part is the number of the item
+	Errors  []Error // One entry per failed item. `part` is the item's index.
 }
 
 func (*TakeSettled) Kind() Kind { return KindTakeSettled }

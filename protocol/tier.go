@@ -4,11 +4,11 @@ import "fmt"
 
 // Kinds of messages in this file.
 const (
-	KindTierGiveUp    Kind = 152 // answered by KindOK
-	KindTierRemove    Kind = 153 // answered by KindTierRemoved
+	KindTierGiveUp    Kind = 152 // response: KindOK
+	KindTierRemove    Kind = 153 // response: KindTierRemoved
 	KindTierRemoved   Kind = 154
-	KindArchiveResume Kind = 155 // answered by KindOK
-	KindTierFind      Kind = 156 // from a node, on a link of purpose control; answered by KindOK
+	KindArchiveResume Kind = 155 // response: KindOK
+	KindTierFind      Kind = 156 // from a node, on a link of purpose control; response: KindOK
 )
 
 var tierKinds = []kindInfo{
@@ -25,17 +25,18 @@ const (
 	TierFindMax   = 256 // names in one TierFind
 )
 
-// TierLoss is a range of tiered records that cannot be read, and that nobody has given up.
+// TierLoss is a range of tiered records that cannot be read and has not been declared lost.
 type TierLoss struct {
 	Topic     string `json:"topic"`
 	Partition uint32 `json:"partition"`
-	First     int64  `json:"first" doc:"Offset of the first record."`
-	Last      int64  `json:"last" doc:"Offset of the last record."`
-	Object    string `json:"object" doc:"The first object that is to blame."`
-	Problem   string `json:"problem" doc:"What is wrong with that object, for people."`
+	First     int64  `json:"first" doc:"The offset of the first record."`
+	Last      int64  `json:"last" doc:"The offset of the last record."`
+	Object    string `json:"object" doc:"The first missing or corrupt object."`
+	Problem   string `json:"problem" doc:"A human-readable description of the object's problem."`
 }
 
-// TierGiveUp declares the tiered records from First to Last lost for good. It fails if one of them can be read.
+// TierGiveUp declares the tiered records from `first` to `last` permanently lost. It requires `admin`. It fails with
+// `conflict` if any of them is readable, or if the range covers only part of a lost object or block.
 type TierGiveUp struct {
 	Topic     string `json:"topic" max:"255"`
 	Partition uint32 `json:"partition"`
@@ -50,10 +51,11 @@ func (m *TierGiveUp) AuditDetail() (resource, detail string) {
 	return m.Topic, fmt.Sprintf("partition %d, offsets %d-%d", m.Partition, m.First, m.Last)
 }
 
-// TierRemove deletes some of the objects that another cluster has left in the bucket.
+// TierRemove spends a few seconds deleting the objects that another cluster left in the bucket. It requires `admin`,
+// and fails with `conflict` if the objects must stay.
 type TierRemove struct {
 	Cluster     string `json:"cluster" max:"128"`
-	WithArchive bool   `json:"with_archive"`
+	WithArchive bool   `json:"with_archive"` // Also delete that cluster's archive.
 }
 
 func (*TierRemove) Kind() Kind { return KindTierRemove }
@@ -63,15 +65,16 @@ func (m *TierRemove) AuditDetail() (resource, detail string) {
 	return m.Cluster, fmt.Sprintf("with its archive %v", m.WithArchive)
 }
 
-// TierRemoved answers TierRemove.
+// TierRemoved is the response to TIER_REMOVE.
 type TierRemoved struct {
-	Objects uint64 `json:"objects"` // how many objects were deleted
-	More    bool   `json:"more"`    // repeat the request for the rest
+	Objects uint64 `json:"objects"` // The number of deleted objects.
+	More    bool   `json:"more"`    // Repeat the request to delete the rest.
 }
 
 func (*TierRemoved) Kind() Kind { return KindTierRemoved }
 
-// ArchiveResume declares that no other cluster with this one's ID needs the bucket any more.
+// ArchiveResume declares that no other cluster with this ID needs the bucket, so that deletions resume. It requires
+// `admin`, and fails with `conflict` if deletions are not stopped.
 type ArchiveResume struct{}
 
 func (*ArchiveResume) Kind() Kind { return KindArchiveResume }

@@ -41,7 +41,7 @@ type field struct {
 
 var capital = regexp.MustCompile(`([a-z0-9])([A-Z])|([A-Z])([A-Z][a-z])`)
 
-// wireName is the name of a field in PROTOCOL.md.
+// wireName is the name of a field in the frame catalog.
 func wireName(f reflect.StructField) string {
 	name := strings.ToLower(capital.ReplaceAllString(f.Name, "${1}${3}_${2}${4}"))
 	if strings.Contains(f.Type.String(), "time.") {
@@ -157,8 +157,8 @@ func describeMessage(m protocol.Message) []field {
 	return describeFields(reflect.ValueOf(m).Elem())
 }
 
-// golden compares v with a file of testdata, or writes it.
-func golden(t *testing.T, file string, v any) {
+// checkGolden compares v with a file of testdata, or writes it.
+func checkGolden(t *testing.T, file string, v any) {
 	t.Helper()
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
@@ -206,7 +206,7 @@ func TestVectors(t *testing.T) {
 		}
 	}
 
-	golden(t, "testdata/frames.json", all)
+	checkGolden(t, "testdata/frames.json", all)
 }
 
 // TestNames checks the numbers and names of kinds and codes.

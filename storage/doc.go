@@ -25,5 +25,5 @@
 //   - The layout is the list of segments that every replica should have; see package plan.
 //   - The guard is the free disk space below which publishes are refused.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package storage

@@ -76,7 +76,7 @@ func (l *Log) PlanErase(from, to uint64, readable *Readable) (m *plan.Merge, nex
 		// Nothing in the segment is readable. A merge without inputs is a deletion.
 		return &plan.Merge{Output: m.Output}, next, nil
 	case m.Checkpoint || !r.Mergeable(id):
-		return nil, next, fmt.Errorf("segment %s cannot be rewritten until damaged segments are repaired", id)
+		return nil, next, fmt.Errorf("segment %s cannot be rewritten until corrupt segments are repaired", id)
 	}
 
 	m.EraseMs = readable.AtMs

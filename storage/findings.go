@@ -24,7 +24,7 @@ const (
 	damageBytesMax = 1024
 )
 
-var scrubFormat = checksummed{format.DataFolder, errors.New("the file SCRUB is damaged")}
+var scrubFormat = checksummed{format.DataFolder, errors.New("the file SCRUB is corrupt")}
 
 type scrubRow struct {
 	segment string
@@ -105,7 +105,7 @@ func (sc *Scrubber) load(sealed []*segment) {
 		sc.note(s, func(now *finding) { *now = f })
 		if f.damage != "" {
 			sc.log.Repairer.wake()
-			sc.log.options.Logger.Error("a segment was found damaged before: readers of its damaged records get an error",
+			sc.log.options.Logger.Error("a segment was previously found to be corrupt: reads of its corrupt records fail",
 				"segment", s.name(), "dir", s.dir, "error", f.damage, "do", sc.advice(f.held))
 		}
 	}

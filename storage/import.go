@@ -262,7 +262,7 @@ func (r *rebuilder) resume() error {
 	for _, st := range slices.Concat(found.strays, found.unsealed) {
 		// Segments are restored in order, so only a folder after the sealed ones can be unfinished.
 		if n := len(found.sealed); n > 0 && st.First <= found.sealed[n-1].Last {
-			return fmt.Errorf("%s: %w; delete the data folder, and start again", st.Dir, ErrCorrupt)
+			return fmt.Errorf("%s: %w; delete the data directory, and start again", st.Dir, ErrCorrupt)
 		}
 		if err := remove(st.Dir); err != nil {
 			return err

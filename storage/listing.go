@@ -27,7 +27,7 @@ const (
 )
 
 // ErrListingCorrupt is wrapped by all errors about an invalid listing.
-var ErrListingCorrupt = errors.New("the list of segments is damaged")
+var ErrListingCorrupt = errors.New("the list of segments is corrupt")
 
 // Listing names the sealed segments up to a position in the raft log, oldest first. The last one ends there and has the
 // checkpoint.

@@ -94,7 +94,7 @@ func (l *Log) adopt(found *scanResult) error {
 	for _, st := range found.strays {
 		if st.Error != "" {
 			l.options.Logger.Error("a segment cannot be read and is left out", "dir", st.Dir, "error", st.Error, "do",
-				"nothing yet: its records come from the raft log or another node, or are reported as missing")
+				"nothing yet: its records come from the Raft log or another node, or are reported as missing")
 		}
 	}
 

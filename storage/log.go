@@ -25,7 +25,7 @@ import (
 
 // Errors of reads.
 var (
-	ErrCorrupt = errors.New("stored data is damaged or missing")
+	ErrCorrupt = errors.New("stored data is corrupt or missing")
 	ErrTrimmed = errors.New("offset is below the partition's first record")
 	ErrRange   = errors.New("offset is beyond the partition's end")
 	ErrClosed  = errors.New("the log is closed, or the partition was dropped")

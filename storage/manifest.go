@@ -23,7 +23,7 @@ import (
 const ManifestFile = "MANIFEST"
 
 var (
-	errManifest    = errors.New("the file MANIFEST is damaged")
+	errManifest    = errors.New("the file MANIFEST is corrupt")
 	manifestFormat = checksummed{format.Manifest, errManifest}
 )
 

@@ -33,43 +33,45 @@ func newMetrics(r prometheus.Registerer, l *Log) metrics {
 	}
 
 	// Gauges are computed when they are scraped, so the log need not update them.
-	gauge("waxwing_storage_tail_bytes", "Memory of the newest batches.",
+	gauge("waxwing_storage_tail_bytes", "Memory that holds the newest batches.",
 		func() float64 { return float64(l.queue.tailBytes()) })
-	gauge("waxwing_storage_queue_bytes", "Batches that Badger does not have yet.",
+	gauge("waxwing_storage_queue_bytes", "Size of the batches waiting to be written to Badger.",
 		func() float64 { return float64(l.queue.size()) })
-	gauge("waxwing_storage_damaged_segments", "Sealed segments that are known to be damaged.",
+	gauge("waxwing_storage_damaged_segments",
+		"Sealed segments known to be corrupt. The node is not ready while there are any.",
 		func() float64 { return float64(l.Scrubber.Status().Damaged) })
-	gauge("waxwing_storage_scrub_oldest_seconds", "Time since the oldest check of a sealed segment.",
+	gauge("waxwing_storage_scrub_oldest_seconds",
+		"Time since the least recent segment check. Far above storage.scrub_interval, the scrub is too slow.",
 		func() float64 { return l.Scrubber.Status().age().Seconds() })
-	gauge("waxwing_storage_segments", "Segments on disk, the active one included.",
+	gauge("waxwing_storage_segments", "Segments on disk, including the active one.",
 		func() float64 { return float64(len(l.set.segments())) })
-	gauge("waxwing_storage_free_bytes", "Free space of the file system that holds the data.",
+	gauge("waxwing_storage_free_bytes", "Free disk space, less accepted bytes that are not yet written.",
 		func() float64 { return float64(l.Space().Free) })
-	gauge("waxwing_storage_guard_bytes", "Free space below which publishes are refused.",
+	gauge("waxwing_storage_guard_bytes", "Free space below which publishes are rejected (storage.guard_bytes).",
 		func() float64 { return float64(l.Space().Guard) })
 
 	return metrics{
 		bytes:  counter("waxwing_storage_written_bytes_total", "Bytes written to Badger."),
 		values: counter("waxwing_storage_written_values_total", "Values written to Badger."),
 		coldReads: counter("waxwing_storage_cold_reads_total",
-			"Reads that the tail in memory could not answer."),
-		damaged: counter("waxwing_storage_damaged_reads_total", "Reads that met damaged or missing data."),
+			"Reads that could not be served from memory."),
+		damaged: counter("waxwing_storage_damaged_reads_total", "Reads that found corrupt or missing data."),
 		scrubbed: counter("waxwing_storage_scrubbed_bytes_total",
-			"Bytes of sealed segments that were read again to check them."),
+			"Bytes of sealed segments that the scrub verified."),
 		checks: counter("waxwing_storage_scrubbed_segments_total",
-			"Sealed segments that were read again whole."),
-		seals: counter("waxwing_storage_sealed_segments_total", "Segments sealed since the start."),
+			"Sealed segments that the scrub verified."),
+		seals: counter("waxwing_storage_sealed_segments_total", "Segments sealed."),
 		received: counter("waxwing_storage_received_bytes_total",
-			"Bytes of sealed segments that were fetched from other nodes."),
+			"Bytes of segments fetched from other nodes."),
 		deleted: counter("waxwing_storage_deleted_segments_total",
-			"Segments deleted since the start: nothing in them was readable, or they were merged into another."),
+			"Segments deleted because they were merged or had no readable records."),
 		repaired: counter("waxwing_storage_repaired_segments_total",
-			"Segments that were fetched from other nodes in the place of damaged or missing ones."),
+			"Corrupt or missing segments replaced with copies from other nodes."),
 		sealSeconds: auto.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_storage_seal_seconds",
-			Help:    "Time from the rotation of a segment until it is sealed, read-back included.",
+			Help:    "Time from a segment's rotation until it is verified and durable.",
 			Buckets: prometheus.ExponentialBuckets(0.01, 2, 12)}),
 		checkpoint: auto.NewGaugeVec(prometheus.GaugeOpts{Name: "waxwing_storage_checkpoint_bytes",
-			Help: "Size of the replicated state in the segment that was sealed last."}, nil),
+			Help: "Size of the replicated state in the last sealed segment. Absent until one is sealed."}, nil),
 	}
 }
 

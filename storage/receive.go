@@ -40,7 +40,7 @@ const (
 )
 
 // ErrWrongSegment means that another node has sent a different or damaged segment. Try again, or try another node.
-var ErrWrongSegment = errors.New("the received segment is damaged, or is not the requested one")
+var ErrWrongSegment = errors.New("the received segment is corrupt, or is not the requested one")
 
 // received returns a segment that was received completely, or nil.
 func (im *Importer) received(from string, e *ListedSegment) *segment {
@@ -320,7 +320,7 @@ func (r *Receiver) seal() error {
 }
 
 // ErrKnownCorrupt means that a segment is known to be damaged, and that this was reported.
-var ErrKnownCorrupt = fmt.Errorf("%w: the damage was found before", ErrCorrupt)
+var ErrKnownCorrupt = fmt.Errorf("%w: the corruption was found earlier", ErrCorrupt)
 
 // ErrNoFile means that a segment has no such file.
 var ErrNoFile = errors.New("the segment has no such file")

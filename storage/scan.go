@@ -103,7 +103,7 @@ func (m *manifest) list(root string) (all []*segment, err error) {
 	for _, e := range entries {
 		d, ok := parseFolder(e.Name())
 		if !ok || !e.IsDir() {
-			return nil, fmt.Errorf("%s is not a segment; move it out of the data folder", filepath.Join(dir, e.Name()))
+			return nil, fmt.Errorf("%s is not a segment; move it out of the data directory", filepath.Join(dir, e.Name()))
 		}
 		all = append(all, newSegment(d.path(root), d))
 		seen[d] = true

@@ -106,7 +106,8 @@ func (sc *Scrubber) run(ctx context.Context) {
 
 		// check has reported any damage. After other errors the segment is still due, so pause before the next attempt.
 		if err != nil && !errors.Is(err, ErrCorrupt) && ctx.Err() == nil {
-			sc.log.options.Logger.Warn("a segment was not checked for damage; retrying; if this repeats, check this node's disk",
+			sc.log.options.Logger.Warn("a segment was not checked for corruption; retrying; if this repeats, check this "+
+				"node's disk",
 				"segment", s.name(), "error", err)
 			tick.Pause(ctx, scrubRetryAfter)
 		}
@@ -197,7 +198,7 @@ func (sc *Scrubber) markIntact(s *segment, began time.Time) {
 		*f = finding{checked: time.Now(), due: f.due && sc.requested.After(began)}
 	})
 	if before.damage != "" {
-		sc.log.options.Logger.Info("a segment that was damaged has passed its check: the read error was temporary",
+		sc.log.options.Logger.Info("a segment that was corrupt has passed its check: the read error was temporary",
 			"segment", s.name())
 	}
 }
@@ -230,7 +231,7 @@ func (sc *Scrubber) markDamaged(s *segment, err error) {
 	sc.log.Repairer.wake()
 	sc.wake()
 	sc.save()
-	sc.log.options.Logger.Error("a segment is damaged: readers of its damaged records get an error",
+	sc.log.options.Logger.Error("a segment is corrupt: reads of its corrupt records fail",
 		"segment", s.name(), "dir", s.dir, "error", err, "do", sc.advice(held))
 }
 
@@ -249,11 +250,11 @@ func (sc *Scrubber) advice(held bool) string {
 		return "nothing: it will be fetched from another node"
 	}
 	if held {
-		return fmt.Sprintf("stop the node, move this folder and every newer one out of %s, and start the node: the "+
-			"raft log still has their entries, and rebuilds them",
+		return fmt.Sprintf("stop the node, move this directory and every newer one out of %s, and start the node: the "+
+			"Raft log still has their entries, and rebuilds them",
 			filepath.Join(sc.log.options.Dir, segmentsDir))
 	}
-	return "restore the data folder from a backup; until then, undamaged records of the segment can be read"
+	return "restore the data directory from a backup; until then, intact records of the segment can be read"
 }
 
 func (l *Log) isHead(s *segment) bool {
@@ -277,7 +278,7 @@ func (sc *Scrubber) CheckSegments() error {
 	var errs []error
 	for _, s := range sc.log.set.segments() {
 		if f := sc.finding(s); f.damage != "" {
-			errs = append(errs, fmt.Errorf("segment %s is damaged; %s: %s", s.name(), sc.advice(f.held), f.damage))
+			errs = append(errs, fmt.Errorf("segment %s is corrupt; %s: %s", s.name(), sc.advice(f.held), f.damage))
 		}
 	}
 	return errors.Join(append(errs, sc.log.Repairer.missingRecords())...)

@@ -114,7 +114,7 @@ func TestScrubSchedule(t *testing.T) {
 		time.Sleep(3 * time.Hour)
 		synctest.Wait()
 		if err := l.Scrubber.CheckSegments(); err == nil || !strings.Contains(err.Error(), first) ||
-			!strings.Contains(err.Error(), "restore the data folder from a backup") {
+			!strings.Contains(err.Error(), "restore the data directory from a backup") {
 			t.Errorf("damage: %v", err)
 		}
 		if n := strings.Count(said.String(), "segment="+first); n != 1 {

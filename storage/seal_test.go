@@ -419,7 +419,7 @@ func TestVerifyFolder(t *testing.T) {
 	if err := os.WriteFile(name, b, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if got := look(); !strings.Contains(got[1], "damaged") {
+	if got := look(); !strings.Contains(got[1], "corrupt") {
 		t.Errorf("a flipped bit was not found: %q", got)
 	}
 }

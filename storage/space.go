@@ -234,8 +234,8 @@ func (l *Log) RoomForEntries(bytes uint64) error {
 func (l *Log) spaceLoop(ctx context.Context) {
 	for range tick.Aligned(ctx, spaceEvery) {
 		if err := l.measureSpace(); err != nil {
-			l.options.Logger.Error("the free disk space could not be measured; retrying; if this repeats, check that the data "+
-				"folder is mounted and readable", "error", err)
+			l.options.Logger.Error("the free disk space could not be measured; retrying; if this repeats, check that the "+
+				"data directory is mounted and readable", "error", err)
 		}
 	}
 }

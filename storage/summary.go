@@ -30,7 +30,7 @@ const (
 
 // Errors about a summary.
 var (
-	errSummary = errors.New("the file SEALED is damaged")
+	errSummary = errors.New("the file SEALED is corrupt")
 	// ErrNewer means that a newer version of the program has written the data. It is not changed.
 	ErrNewer = format.ErrNewer
 )

@@ -1,5 +1,5 @@
-// Package waxwingtest gives a Go test a real broker in its own process: mutual TLS, policy, replication log and disk
-// are those of production. Nothing is mocked, and nothing is left behind.
+// Package waxwingtest gives a Go test a real broker in its own process: mutual TLS, policy, replication log and
+// disk are those of production. Nothing is mocked, and nothing is left behind.
 //
 //	func TestOrders(t *testing.T) {
 //		broker := waxwingtest.New(t)

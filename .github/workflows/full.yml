@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix: # the parts of FULL in the Makefile; compose has its own job
-        part: [workflows, unused, vuln, static, slow, race, modules, clients, tls, kafka, browser, celery, life]
+        part: [workflows, unused, vuln, static, slow, race, modules, clients, tls, kafka, browser, celery, bridge, life]
     container:
       image: golang:1.27.5-bookworm
       options: --privileged --init # tests mount file systems, and wait until killed processes are gone

@@ -6,5 +6,5 @@
 // The caller chooses the binary: commands run their own executable; tests run the test binary, which then acts as the
 // command. On Linux a child dies with its parent.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package launch

@@ -5,5 +5,5 @@
 // Its connections only say HELLO: the benchmark publishes with the public client. Identity and the checks of the
 // broker's certificate are those of every client (package identity).
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package tlsbench

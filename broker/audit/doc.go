@@ -10,5 +10,5 @@
 //
 // The package does not decide which events are worth a line. Whoever has the node's key can write another history.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package audit

@@ -50,7 +50,8 @@ func New(o Options) *Log {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	l := &Log{options: o, reopened: make(chan struct{}, 1)}
 	l.lines = promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
-		Name: "waxwing_audit_lines_total", Help: "Lines of the audit log, by what became of them."}, []string{"result"})
+		Name: "waxwing_audit_lines_total",
+		Help: "Audit log lines: written, repeated (omitted and counted) or lost."}, []string{"result"})
 	for _, result := range []string{"written", "repeated", "lost"} {
 		l.lines.WithLabelValues(result) // so that the metric is exported while it is still 0
 	}

@@ -40,10 +40,10 @@ func TestErrorsAdviseRaisingALimitOnlyIfThatHelps(t *testing.T) {
 func TestLimitsOfANodeAreDocumented(t *testing.T) {
 	rows := []string{fmt.Sprintf("(../guides/policy.md#limits) | %d KiB", policy.DocumentBytesMax>>10)}
 	for name, bytes := range map[string]func(session.Limits) int{
-		"the largest record":        func(l session.Limits) int { return l.Fitted().RecordBytes },
-		"memory of subscriptions":   func(l session.Limits) int { return l.MemoryBytes / session.OpenDivisor },
-		"`group_memory`":            func(l session.Limits) int { return l.MemoryBytes / session.GroupsDivisor },
-		"memory of Kafka's members": func(l session.Limits) int { return l.MemoryBytes / session.KafkaMembersDivisor },
+		"Largest record":      func(l session.Limits) int { return l.Fitted().RecordBytes },
+		"Subscription memory": func(l session.Limits) int { return l.MemoryBytes / session.OpenDivisor },
+		"`group_memory`":      func(l session.Limits) int { return l.MemoryBytes / session.GroupsDivisor },
+		"Kafka member memory": func(l session.Limits) int { return l.MemoryBytes / session.KafkaMembersDivisor },
 	} {
 		row := "| " + name + " |"
 		for _, memory := range []int{256 << 20, 1 << 30, 8 << 30} {

@@ -279,7 +279,7 @@ var endings = []ending{
 		end: func(s *endingSite) { s.editPolicy("audience: mq", "audience: broker") }},
 }
 
-// TestAccessEndsAsDocumented checks each cell of the table in docs/operations/ending-access.md.
+// TestAccessEndsAsDocumented checks each cell of the table in docs/operations/revocation.md.
 func TestAccessEndsAsDocumented(t *testing.T) {
 	suite.Need(t, suite.Check)
 	for _, e := range endings {

@@ -177,7 +177,7 @@ func TestAPodOutlivesItsCertificatesTokensAndKeys(t *testing.T) {
 		workFor(8 * time.Minute)
 
 		_, err := p.dial(old)
-		wantText(t, err, "a key that this node has not got")
+		wantText(t, err, "a key that this node has not received")
 	})
 }
 

@@ -183,7 +183,7 @@ func TestRenewalEndsOnTheLastDay(t *testing.T) {
 		offline.KeyFile = f.Key
 		offline.CAFile = f.CA
 		_, err := c.tokenOf(guest, clientadmin.TokenSpec{Identity: "guest"})
-		wantText(t, err, "give the token that last day")
+		wantText(t, err, "set the token's final expiry")
 
 		for _, wait := range []time.Duration{0, 20 * time.Minute, 20 * time.Minute} {
 			time.Sleep(wait)

@@ -80,17 +80,17 @@ func sameOperations(t *testing.T) []sameOperation {
 			{ResourceType: topicConfig, ResourceName: "orders"}}}, ""},
 		{"", orders, &kmsg.ListOffsetsRequest{Version: 1, Topics: []kmsg.ListOffsetsRequestTopic{
 			{Topic: "orders", Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: -1}}}}},
-			"see the offsets of a topic"},
+			"View a topic's offsets"},
 		{"", orders, &kmsg.OffsetForLeaderEpochRequest{Version: 2, Topics: []kmsg.OffsetForLeaderEpochRequestTopic{
 			{Topic: "orders", Partitions: []kmsg.OffsetForLeaderEpochRequestTopicPartition{{}}}}},
-			"see the offsets of a topic"},
+			"View a topic's offsets"},
 		{"createTopic", &protocol.TopicCreate{Name: "payments", Spec: protocol.TopicSpec{Partitions: 3, MaxAge: 7 * day}},
 			&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "payments", NumPartitions: 3,
 				ReplicationFactor: -1,
 				Configs:           []kmsg.CreateTopicsRequestTopicConfig{{Name: "retention.ms", Value: new("604800000")}}}}}, ""},
 		{"", &protocol.TopicCreate{Name: "new.b", Auto: true}, &kmsg.MetadataRequest{Version: 4,
 			AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: new("new.b")}}},
-			"ask for a missing topic"},
+			"Look up a missing topic"},
 		{"alterTopic", &protocol.TopicAlter{Name: "orders", Spec: protocol.TopicSpec{MaxAge: 30 * day},
 			Reset: []string{"max_age"}},
 			&kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{
@@ -116,26 +116,26 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"", &protocol.Ping{}, &kmsg.DeleteACLsRequest{}, ""},
 		{"", of(protocol.KindTopicAlter, "orders"), &kmsg.AlterPartitionAssignmentsRequest{
 			Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: "orders",
-				Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{}}}}}, "make a change that cannot succeed"},
+				Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{}}}}}, "Request an invalid change"},
 		{"deleteTopic", of(protocol.KindTopicDelete, "payments"),
 			&kmsg.DeleteTopicsRequest{TopicNames: []string{"payments"}}, ""},
 		{"deleteTopic", of(protocol.KindTopicDelete, "payments"),
-			&kmsg.DeleteTopicsRequest{TopicNames: []string{"payments"}}, "make a change that cannot succeed"},
+			&kmsg.DeleteTopicsRequest{TopicNames: []string{"payments"}}, "Request an invalid change"},
 
 		{"listGroups", &protocol.GroupList{}, &kmsg.ListGroupsRequest{}, ""},
 		{"getGroup", billing, &kmsg.DescribeGroupsRequest{Groups: []string{"billing"}}, ""},
 		{"", billing, &kmsg.ConsumerGroupDescribeRequest{Groups: []string{"billing"}}, ""},
 		{"", billing, &kmsg.OffsetFetchRequest{Version: 2, Group: "billing"}, ""},
-		{"", billing, &kmsg.FindCoordinatorRequest{CoordinatorKey: "billing"}, "find the coordinator of a group"},
+		{"", billing, &kmsg.FindCoordinatorRequest{CoordinatorKey: "billing"}, "Find a group's coordinator"},
 		{"createGroup", &protocol.GroupCreate{Name: "shipping", Start: protocol.StartEarliest,
 			Spec: protocol.GroupSpec{Topics: []string{"orders"}, MaxDeliver: 5}},
 			&kmsg.JoinGroupRequest{Version: 4, Group: "shipping", SessionTimeoutMillis: 10_000, ProtocolType: "consumer",
-				Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}}}, "create a group"},
+				Protocols: []kmsg.JoinGroupRequestProtocol{{Name: "range"}}}, "Create a group"},
 		{"resetGroup", &protocol.GroupReset{Name: "billing", Start: protocol.StartAgo, Value: time.Hour.Milliseconds(),
 			Dry: true}, &kmsg.OffsetCommitRequest{Version: 2, Group: "billing", Generation: -1,
 			Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders",
-				Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}}}, "move a group's position"},
-		{"", of(protocol.KindGroupReset, "billing"), &kmsg.OffsetDeleteRequest{Group: "billing"}, "move a group's position"},
+				Partitions: []kmsg.OffsetCommitRequestTopicPartition{{}}}}}, "Move a group's position"},
+		{"", of(protocol.KindGroupReset, "billing"), &kmsg.OffsetDeleteRequest{Group: "billing"}, "Move a group's position"},
 		{"deleteGroup", of(protocol.KindGroupDelete, "shipping"), &kmsg.DeleteGroupsRequest{Groups: []string{"shipping"}},
 			""},
 		{"alterGroup", &protocol.GroupAlter{Name: "billing", Spec: protocol.GroupSpec{AckWait: time.Minute},
@@ -147,7 +147,7 @@ func sameOperations(t *testing.T) []sameOperation {
 			&kmsg.SyncGroupRequest{Group: "billing"}, ""},
 		{"settleLeases", member, &kmsg.HeartbeatRequest{Group: "billing"}, ""},
 		{"", member, &kmsg.ConsumerGroupHeartbeatRequest{Group: "billing", MemberID: "m", MemberEpoch: 1}, ""},
-		{"", member, &kmsg.LeaveGroupRequest{Group: "billing"}, "remove a member of a group"},
+		{"", member, &kmsg.LeaveGroupRequest{Group: "billing"}, "Remove a group member"},
 		{"listDeadLetters", of(protocol.KindDeadList, "billing"), nil, ""},
 		{"replayDeadLetters", &protocol.DeadSettle{Group: "billing", Op: protocol.DeadReplay}, nil, ""},
 		{"purgeDeadLetters", &protocol.DeadSettle{Group: "billing", Op: protocol.DeadPurge}, nil, ""},
@@ -167,7 +167,7 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"removeToken", &protocol.TokenRemove{ID: "0123456789abcdef"}, nil, ""},
 		{"listCertificates", &protocol.CertList{}, nil, ""},
 
-		{"getCluster", &protocol.ClusterStatus{}, &kmsg.DescribeClusterRequest{}, "see the addresses of nodes"},
+		{"getCluster", &protocol.ClusterStatus{}, &kmsg.DescribeClusterRequest{}, "View node addresses"},
 		{"listClients", &protocol.ClientList{}, nil, ""},
 		{"addMember", &protocol.MemberJoin{Node: "n4", Address: "127.0.0.1:7451"}, nil, ""},
 		{"replaceMember", &protocol.MemberReplace{Node: "n4"}, nil, ""},
@@ -175,7 +175,7 @@ func sameOperations(t *testing.T) []sameOperation {
 		{"transferLeader", &protocol.LeaderTransfer{Node: "n2"}, nil, ""},
 		{"acceptClock", &protocol.ClockAccept{}, nil, ""},
 		{"finalizeUpgrade", &protocol.UpgradeFinalize{Version: uint8(format.Latest)}, nil, ""},
-		{"getStorage", &protocol.StorageStatus{}, &kmsg.DescribeLogDirsRequest{}, "see sizes on the disk"},
+		{"getStorage", &protocol.StorageStatus{}, &kmsg.DescribeLogDirsRequest{}, "View disk usage"},
 		{"listExtents", &protocol.StorageExtents{Segment: "1"}, nil, ""},
 		{"verifySegment", &protocol.StorageVerify{Segment: "1"}, nil, ""},
 		{"startScrub", &protocol.StorageScrub{Start: true}, nil, ""},
@@ -390,7 +390,7 @@ func TestEveryRowIsCompared(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	_, table, _ := strings.Cut(string(text), "| to | native | HTTPS | Kafka | why |\n|---|---|---|---|---|\n")
+	_, table, _ := strings.Cut(string(text), "| Operation | Native and HTTPS | Kafka |\n|---|---|---|\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	var listed []string
 	for row := range strings.Lines(table) {
@@ -405,7 +405,7 @@ func TestEveryRowIsCompared(t *testing.T) {
 }
 
 // limitDifferences are the rows of docs/reference/policy.md that TestProtocolsHaveTheSameLimits shows.
-var limitDifferences = []string{"publish much in one request", "compress records"}
+var limitDifferences = []string{"Publish a large request", "Compress records"}
 
 // TestProtocolsHaveTheSameLimits goes to each limit and one beyond it, in each protocol.
 func TestProtocolsHaveTheSameLimits(t *testing.T) {

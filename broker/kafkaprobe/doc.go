@@ -1,4 +1,4 @@
 // Package kafkaprobe asks the Kafka port of a node what the command doctor needs to know.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package kafkaprobe

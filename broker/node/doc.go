@@ -7,5 +7,5 @@
 // The package reads no configuration file, handles no signal and never ends the process: it reports fatal errors
 // through Options.OnFatal.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package node

@@ -55,7 +55,7 @@ func (n *Node) replicaError() error {
 		return errors.New(waitingForListsText)
 	}
 	if store == nil {
-		return errors.New("storage and the raft log are being opened")
+		return errors.New("storage and the Raft log are being opened")
 	}
 
 	status := store.Replica.Status()
@@ -77,8 +77,8 @@ func (n *Node) replicaError() error {
 		return errors.New("the log is empty: the node waits for the others of cluster.join, or to be added to a " +
 			"cluster; start them all, or run 'waxwing cluster join'; its own log names the nodes that it cannot reach")
 	case status.Leader == "" && n.options.Peers != nil:
-		return errors.New("no leader: a majority of the voters must run and reach each other's peer port; " +
-			"'waxwing cluster status' shows which do not answer")
+		return errors.New("no leader: a majority of the voters must run and reach each other's peer port; 'waxwing " +
+			"cluster status' shows which do not respond")
 	case status.Stuck != nil:
 		return fmt.Errorf("the node cannot catch up: %w", status.Stuck)
 	case status.AwaitsVersion:

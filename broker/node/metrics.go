@@ -13,12 +13,13 @@ func (n *Node) registerMetrics(background context.Context) {
 	auto := promauto.With(n.registry)
 	if dropped := n.options.DroppedLogLines; dropped != nil {
 		auto.NewCounterFunc(prometheus.CounterOpts{Name: "waxwing_log_dropped_lines_total",
-			Help: "Lines of the log that standard error did not take."}, func() float64 { return float64(dropped()) })
+			Help: "Log lines dropped because standard error was not being read."}, func() float64 { return float64(dropped()) })
 	}
 
-	auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_build_info", Help: "Always 1; the labels describe the program.",
+	auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_build_info",
+		Help:        "Always 1. The labels give the Waxwing and Go versions.",
 		ConstLabels: prometheus.Labels{"version": n.options.Version, "goversion": runtime.Version()}}).Set(1)
-	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_ready", Help: "1 while every check of /readyz passes."},
+	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_ready", Help: "1 while every /readyz check passes."},
 		func() float64 {
 			if n.readinessError() != nil {
 				return 0
@@ -35,12 +36,12 @@ func (n *Node) registerMetrics(background context.Context) {
 		})
 	}
 	failing("waxwing_certificate_renewal_failing", "1 while nothing would renew the node's certificate.", n.renewalProblem)
-	failing("waxwing_reload_failing", "1 if the last reload has failed.", n.reloadErr.get)
+	failing("waxwing_reload_failing", "1 if the last reload (SIGHUP) failed.", n.reloadErr.get)
 
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_tls_crl_problems",
-		Help: "Reasons why the revocations of a CA cannot arrive."},
+		Help: "Problems that keep a CA's revocations from reaching the node. 'waxwing cluster status' lists them."},
 		func() float64 { return float64(len(n.identity.ListProblems())) })
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_oidc_problems",
-		Help: "OIDC issuers whose current keys the node cannot fetch."},
+		Help: "OIDC issuers whose current keys the node cannot fetch. 'waxwing cluster status' lists them."},
 		func() float64 { return float64(len(n.oidcProblems())) })
 }

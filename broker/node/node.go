@@ -247,9 +247,9 @@ func (n *Node) startFetchingCRLs(ctx, background context.Context) error {
 	}
 }
 
-const waitingForListsText = "the node waits until each URL in tls.crl_urls has delivered a revocation list, " +
-	"because it would accept revoked certificates; repair that server, copy the folder crl from another node, " +
-	"or correct tls.crl_urls and start the node again"
+const waitingForListsText = "the node waits until each URL in tls.crl_urls has delivered a revocation list, because " +
+	"it would accept revoked certificates; repair that server, copy the crl directory from another node, or correct " +
+	"tls.crl_urls and start the node again"
 
 // listen opens the ports besides HTTPS. It runs early, so that an address in use is reported before a long replay.
 func (n *Node) listen() error {
@@ -468,7 +468,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	}
 
 	if _, ok := tick.Await(n.stopped, closeTimeout); !ok {
-		return fmt.Errorf("the disk hangs or is full; the next start replays the raft log: %w", context.Cause(ctx))
+		return fmt.Errorf("the disk hangs or is full; the next start replays the Raft log: %w", context.Cause(ctx))
 	}
 	return n.stopErr
 }

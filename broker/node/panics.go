@@ -17,7 +17,7 @@ const panicLogInterval = 10 * time.Second
 func (n *Node) observePanics() (stop func()) {
 	panics := promauto.With(n.registry).NewCounterVec(prometheus.CounterOpts{
 		Name: "waxwing_decoder_panics_total",
-		Help: "Panics of decoders that the node has survived.",
+		Help: "Panics recovered while parsing a request or record. Each is a bug, and the log has its stack.",
 	}, []string{"decoder"})
 
 	logLimits := map[guard.Decoder]*rate.Limiter{}

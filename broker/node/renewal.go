@@ -54,7 +54,7 @@ func (n *Node) renewalProblem() string {
 
 	lastDay := ca.LastDay(leaf)
 	if !lastDay.IsZero() {
-		return "it was issued with the last day " + lastDay.Format(time.RFC3339) + "; issue one without a last day"
+		return "it was issued with the final expiry " + lastDay.Format(time.RFC3339) + "; issue one without --last-day"
 	}
 
 	// An error of an earlier renewal is void once the certificate has been replaced, by whomever.

@@ -10,7 +10,7 @@
 //	[Client.Cluster]       nodes, their clients, upgrades and failovers
 //	[Client.Storage]       the log on the disk of one node
 //	[Client.Policy]        who may do what
-//	[Client.Certificates]  enrolment tokens, and the certificates that brokers have issued
+//	[Client.Certificates]  enrollment tokens, and the certificates that brokers have issued
 //	[Client.Revocations]   revoked identities, keys and certificates
 //	[Client.SaveSnapshot]  backups
 //	[Client.Transactions]  open transactions of Kafka producers

@@ -9,7 +9,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// Certificates handles enrolment tokens and lists issued certificates. Creating a token needs the permission "issue"
+// Certificates handles enrollment tokens and lists issued certificates. Creating a token needs the permission "issue"
 // for the token's identity. The other methods see only the identities for which the caller has that permission, or all
 // identities if the caller has the permission "admin".
 type Certificates struct{ caller rpc.Caller }

@@ -37,7 +37,7 @@ type Cluster struct{ caller rpc.Caller }
 // Cluster returns the part of the client for the nodes of the cluster.
 func (c *Client) Cluster() *Cluster { return &Cluster{c.caller} }
 
-// Status lists the nodes. It needs the permission "observe". With client.Options.WithoutQuorum a node answers even if
+// Status lists the nodes. It needs the permission "observe". With client.Options.WithoutQuorum a node responds even if
 // there is no leader.
 func (c *Cluster) Status(ctx context.Context) (ClusterInfo, error) {
 	return rpc.Value(rpc.Call[*ClusterInfo](ctx, c.caller, "cluster status", "", rpc.Again, &protocol.ClusterStatus{}))
@@ -47,7 +47,7 @@ func (c *Cluster) Status(ctx context.Context) (ClusterInfo, error) {
 const changeTimeout = 30 * time.Second
 
 // Join adds a node to the cluster. address is the "host:port" of its peer port. The node votes once it has caught up; a
-// node that was removed needs an empty data folder. If the node is a member already, Join changes its address.
+// node that was removed needs an empty data directory. If the node is a member already, Join changes its address.
 //
 // Join fails with client.ErrConflict if the node is a standby, or if it is running and the cluster would refuse it.
 // Repeating the call is harmless. It needs the permission "admin".
@@ -74,17 +74,17 @@ type RemoveOptions struct {
 	Force bool // remove the node even if the cluster then stops until other nodes return, or no voter issues
 }
 
-// Remove removes a node from the cluster; its data folder is refused for ever. Repeating it is harmless. It needs the
-// permission "admin".
+// Remove removes a node from the cluster; its data directory is refused permanently. Repeating it is harmless. It needs
+// the permission "admin".
 func (c *Cluster) Remove(ctx context.Context, node string, o RemoveOptions) error {
 	return c.change(ctx, "cluster remove", node, rpc.Again, &protocol.MemberRemove{Node: node, Force: o.Force})
 }
 
-// Replace admits a member again that has lost its disk and now runs with an empty data folder. The old folder is
-// refused for ever. The node votes once it has caught up, and repeating the call until then is harmless.
+// Replace admits a member again that has lost its disk and now runs with an empty data directory. The old directory is
+// refused permanently. The node votes once it has caught up, and repeating the call until then is harmless.
 //
-// Replace fails with client.ErrConflict if the node does not answer with an empty folder, if no majority is in contact
-// without it, or if another node is catching up. It needs the permission "admin".
+// Replace fails with client.ErrConflict if the node does not respond with an empty directory, if no majority is in
+// contact without it, or if another node is catching up. It needs the permission "admin".
 func (c *Cluster) Replace(ctx context.Context, node string) error {
 	return c.change(ctx, "cluster replace", node, rpc.Again, &protocol.MemberReplace{Node: node})
 }
@@ -102,7 +102,7 @@ func (c *Cluster) AcceptClock(ctx context.Context) error {
 }
 
 // FinalizeUpgrade raises the cluster version. From then on the nodes write its formats, and none can go back to an
-// older program. It fails with client.ErrConflict unless every member answers and runs a program that knows the
+// older program. It fails with client.ErrConflict unless every member responds and runs a program that knows the
 // version; only a standby may be silent. Repeating it is harmless. It needs the permission "admin".
 func (c *Cluster) FinalizeUpgrade(ctx context.Context, version uint8) error {
 	return c.change(ctx, "cluster finalize-upgrade", "", rpc.Again, &protocol.UpgradeFinalize{Version: version})

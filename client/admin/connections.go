@@ -13,7 +13,7 @@ import (
 // For its fields, see [protocol.ClientInfo].
 type Connection = protocol.ClientInfo
 
-// Clients lists the client connections of all nodes. It also returns the nodes that did not answer, whose connections
+// Clients lists the client connections of all nodes. It also returns the nodes that did not respond, whose connections
 // are missing. It needs the permission "observe".
 func (c *Cluster) Clients(ctx context.Context) (list []Connection, silent []string, err error) {
 	// The first request goes to the connected node, whose response names the others. Each response may add requests.
@@ -45,7 +45,7 @@ func (c *Cluster) Clients(ctx context.Context) (list []Connection, silent []stri
 type IdentityTraffic = protocol.IdentityTraffic
 
 // Traffic lists the identities that are connected or have had traffic, sorted by identity. It also returns the nodes
-// that did not answer, whose share is missing. It needs the permission "observe".
+// that did not respond, whose share is missing. It needs the permission "observe".
 func (c *Cluster) Traffic(ctx context.Context) (list []IdentityTraffic, silent []string, err error) {
 	for from := ""; ; from = list[len(list)-1].Identity {
 		page, err := rpc.Call[*protocol.Traffic](ctx, c.caller, "list traffic", "", rpc.Again,

@@ -25,7 +25,7 @@ const (
 type Snapshot struct {
 	Cluster string // the ID of the cluster
 	Node    string // the node that made the snapshot
-	Index   uint64 // raft index of the last entry in the snapshot
+	Index   uint64 // Raft index of the last entry in the snapshot
 	Taken   time.Time
 	Records uint64
 	Bytes   uint64 // the length of the stream
@@ -57,7 +57,7 @@ type SnapshotOptions struct {
 // SaveSnapshot writes a copy of everything the broker has stored to w: records with their publishers, topics, policy,
 // revocations, producers. It includes everything acknowledged before the call, except tiered records that only the
 // bucket has; see SnapshotOptions.WithoutTier. It needs the permission "backup". It is a backup: `waxwing snapshot
-// restore` makes a data folder of it.
+// restore` creates a data directory from it.
 //
 // Unless it is encrypted, the stream is checked as it arrives: checksums, order, digest, end. After an error discard
 // what was written to w. A snapshot belongs to one connection: when that is lost, begin again. The bytes are encrypted

@@ -60,7 +60,7 @@ func File(getenv func(string) string) (string, error) {
 	}
 	dir, err := os.UserConfigDir()
 	if err != nil {
-		return "", fmt.Errorf("find the folder of contexts: %w; set WAXWING_CONFIG_DIR", err)
+		return "", fmt.Errorf("find the contexts directory: %w; set WAXWING_CONFIG_DIR", err)
 	}
 	return filepath.Join(dir, "waxwing", FileName), nil
 }

@@ -1,7 +1,7 @@
 // Package topicimport sends the steps of an import through a client. It exists for `waxwing topic restore`.
 // PROTOCOL.md describes the steps.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package topicimport
 
 import (

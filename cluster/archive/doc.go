@@ -15,5 +15,5 @@
 //
 // The package does not decide when objects are written or deleted, and does not apply entries.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package archive

@@ -15,7 +15,7 @@ import (
 )
 
 // ErrHistories means that two writers with one cluster ID have archived different entries at the same index.
-var ErrHistories = errors.New("the archive has more than one history, because a copy of a data folder was started")
+var ErrHistories = errors.New("the archive has more than one history, because a copy of a data directory was started")
 
 // Fingerprint identifies an entry together with all entries before it. It is a hash of timeline.Chain. Unlike the chain
 // it can be public, because it does not let anybody test a guess of what a small entry holds.

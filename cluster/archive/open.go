@@ -22,7 +22,7 @@ import (
 
 // The reasons why an object cannot be used. Any other error wraps format.ErrNewer or comes from the underlying reader.
 var (
-	ErrCorrupt   = errors.New("it is damaged, cut short or was changed")
+	ErrCorrupt   = errors.New("it is corrupt or truncated, or was changed")
 	ErrUntrusted = errors.New("it is not signed by a node under the given CA")
 	ErrRevoked   = errors.New("its signer was revoked")
 	ErrWrongKey  = errors.New("it is encrypted for other keys than the given ones")

@@ -88,7 +88,7 @@ func (c *Catalog) withTrustHint(err error) error {
 			flags.WriteString(" --trust-revoked " + r.Value)
 		}
 	}
-	return fmt.Errorf("%w; if you are sure that nobody wrote it with a stolen key, use%s", err, flags.String())
+	return fmt.Errorf("%w; if you are sure that nobody wrote it with a compromised key, use%s", err, flags.String())
 }
 
 // RefuseRevoked returns a catalog that refuses the bases and log objects of revoked signers with ErrRevoked. It ignores

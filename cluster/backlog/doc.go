@@ -8,5 +8,5 @@
 // the same moment can take a queue beyond its limit. The package does not know who publishes; package session decides
 // which limit applies to a client.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package backlog

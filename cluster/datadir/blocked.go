@@ -21,18 +21,18 @@ const (
 var (
 	// ErrRemoved says that this node was removed from its cluster.
 	ErrRemoved = errors.New("this node was removed from the cluster, or replaced by one with another disk: to use it " +
-		"again, empty its data folder and run waxwing cluster join")
+		"again, empty its data directory and run waxwing cluster join")
 
 	// ErrOutdated says that this node came back with less than it had promised, as another node remembers.
 	ErrOutdated error = corruptError("this node has lost data that it had confirmed to other nodes, and must not vote: " +
-		"its data folder is an older copy, or has lost the end of its raft log")
+		"its data directory is an older copy, or has lost the end of its Raft log")
 
 	// ErrDiverged says that this node has applied other entries than a majority of the voters.
-	ErrDiverged error = corruptError("this node has another history than the majority, and must not serve or vote; keep " +
-		"its data folder, and see docs/runbooks/divergence.md")
+	ErrDiverged error = corruptError("this node's history has diverged from the majority, so it must not serve or " +
+		"vote; keep its data directory, and see docs/runbooks/divergence.md")
 
-	errRestoring = errors.New("a restore into this folder did not finish, and its data is incomplete; restore " +
-		"again, or delete the folder")
+	errRestoring = errors.New("a restore into this directory did not finish, and its data is incomplete; restore " +
+		"again, or delete the directory")
 )
 
 // MarkRemoved keeps nodes from starting on the folder. Safety does not depend on the file: if a crash loses it, the
@@ -55,14 +55,14 @@ func (d *Dir) CheckRemoved() error {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	return fmt.Errorf("data folder %s: %w", d.path, errors.Join(ErrRemoved, err))
+	return fmt.Errorf("data directory %s: %w", d.path, errors.Join(ErrRemoved, err))
 }
 
 // checkOutdated is an error if the folder is outdated or has diverged.
 func (d *Dir) checkOutdated() error {
 	for name, reason := range map[string]error{outdatedFile: ErrOutdated, divergedFile: ErrDiverged} {
 		if text, err := safefile.ReadFile(filepath.Join(d.path, name)); !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("data folder %s: %w: %s", d.path, errors.Join(reason, err), text)
+			return fmt.Errorf("data directory %s: %w: %s", d.path, errors.Join(reason, err), text)
 		}
 	}
 	return nil
@@ -81,7 +81,7 @@ func (d *Dir) AcceptOutdated() error {
 // CheckRestored is an error while a restore into the folder has not finished.
 func (d *Dir) CheckRestored() error {
 	if _, err := os.Lstat(filepath.Join(d.path, RestoreFile)); !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("data folder %s: %w", d.path, errors.Join(errRestoring, err))
+		return fmt.Errorf("data directory %s: %w", d.path, errors.Join(errRestoring, err))
 	}
 	return nil
 }

@@ -26,9 +26,9 @@ const (
 )
 
 // errNodeFile names the damage and the remedy.
-var errNodeFile = corruptError("the file that identifies the node is damaged; write it again as " +
-	"docs/reference/cli.md says, or restore the data folder from a copy " +
-	"(in a cluster, start this node with an empty data folder instead, and run waxwing cluster replace NODE)")
+var errNodeFile = corruptError("the file that identifies the node is corrupt; recreate it as described in " +
+	"docs/reference/cli.md, or restore the data directory from a copy (in a cluster, start this node with an empty " +
+	"data directory instead, and run waxwing cluster replace NODE)")
 
 // corruptError is a raftlog.ErrCorrupt about something other than the log.
 type corruptError string
@@ -78,7 +78,7 @@ func (d *Dir) Store() string { return filepath.Join(d.path, StoreFolder) }
 // whole and belongs to the node, and counts the start. Call it before anything in the folder is touched.
 func Lock(path, node string) (*Dir, error) {
 	if err := safefile.MkdirAll(path, 0o700); err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	d, err := LockOnly(path)
 	if err != nil {
@@ -121,17 +121,17 @@ func lock(path string, flag int, mode filelock.Mode, inUse string) (*Dir, error)
 
 	f, err := safefile.OpenFile(filepath.Join(path, LockFile), flag, 0o600)
 	if errors.Is(err, os.ErrNotExist) {
-		return nil, fmt.Errorf("%s is not the data folder of a node: it has no file %s", path, LockFile)
+		return nil, fmt.Errorf("%s is not a node's data directory: it has no file %s", path, LockFile)
 	}
 	if errors.Is(err, os.ErrPermission) {
-		return nil, fmt.Errorf("data folder: %w; run this as the user of the broker, who must own all of the folder: "+
+		return nil, fmt.Errorf("data directory: %w; run this as the broker's user, who must own the whole directory: "+
 			"chown -R USER: %s", err, path)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	if err := filelock.Try(f, mode); err != nil {
-		return nil, errors.Join(fmt.Errorf("data folder %s: %s: %w", path, inUse, err), f.Close())
+		return nil, errors.Join(fmt.Errorf("data directory %s: %s: %w", path, inUse, err), f.Close())
 	}
 	return &Dir{path: path, lock: f}, nil
 }
@@ -170,7 +170,7 @@ func (d *Dir) check(node string) error {
 		err = d.countStart(before)
 	}
 	if err != nil {
-		return fmt.Errorf("data folder: %w", err)
+		return fmt.Errorf("data directory: %w", err)
 	}
 	return nil
 }
@@ -189,7 +189,7 @@ func (d *Dir) checkNode(node string) (err error) {
 	case err != nil:
 		return err
 	case d.info.Node != node:
-		return fmt.Errorf("%s: the folder belongs to node %q, not %q; correct node.id or node.data_dir", name,
+		return fmt.Errorf("%s: the directory belongs to node %q, not %q; correct node.id or node.data_dir", name,
 			d.info.Node, node)
 	}
 
@@ -215,7 +215,7 @@ func (d *Dir) Upgrade(v format.ClusterVersion) error {
 	case err == nil:
 		d.info.Version = version
 	case !durable.IsDiskFull(err):
-		return fmt.Errorf("data folder: note format version %d: %w", version, err)
+		return fmt.Errorf("data directory: note format version %d: %w", version, err)
 	}
 	return nil
 }

@@ -14,5 +14,5 @@
 //	storage/    package storage
 //	REMOVED, OUTDATED, DIVERGED, RESTORING   why no node may start here
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package datadir

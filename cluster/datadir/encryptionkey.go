@@ -38,7 +38,7 @@ func (d *Dir) EncryptionKey(log *slog.Logger) (*identity.EncryptionKey, error) {
 	case err == nil:
 		return k, d.addParts(encryptionKeyFile) // in case a crash came between writing the key and listing it
 	case errors.Is(err, format.ErrNewer):
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	case !errors.Is(err, os.ErrNotExist):
 		log.Warn("the node's key for TLS session tickets cannot be read, so the node creates a new one; clients need one "+
 			"full handshake, and no record is affected", "error", err)
@@ -64,7 +64,7 @@ func (d *Dir) EncryptionKey(log *slog.Logger) (*identity.EncryptionKey, error) {
 		err = d.addParts(encryptionKeyFile)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("data folder: %w", err)
+		return nil, fmt.Errorf("data directory: %w", err)
 	}
 	return k, nil
 }
@@ -80,12 +80,12 @@ func readEncryptionKey(name string) (*identity.EncryptionKey, error) {
 
 	var text encryptionKeyText
 	if err := json.Unmarshal(b, &text); err != nil {
-		return nil, fmt.Errorf("%s is damaged: it is not JSON", name) // the parser's error could reveal a part of the key
+		return nil, fmt.Errorf("%s is corrupt: it is not JSON", name) // the parser's error could reveal a part of the key
 	}
 
 	k, err := identity.ParseEncryptionKey(text.Key)
 	if err != nil {
-		return nil, fmt.Errorf("%s is damaged: %w", name, err)
+		return nil, fmt.Errorf("%s is corrupt: %w", name, err)
 	}
 	return k, nil
 }

@@ -37,9 +37,9 @@ var folders = []string{RaftFolder, StoreFolder}
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // errPart says that a part of the data folder is missing, or is not the one that was there.
-var errPart = corruptError("if it is a volume, mount it and start again; if it is lost, this node lacks data that it " +
-	"had confirmed, and must not vote: in a cluster, start this node with an empty data folder, and run waxwing cluster " +
-	"replace NODE; on a single node, restore the data folder from a backup")
+var errPart = corruptError("if it is a volume, mount it and start again; if it is lost, this node lacks data that " +
+	"it had confirmed, and must not vote: in a cluster, start this node with an empty data directory, and run waxwing " +
+	"cluster replace NODE; on a single node, restore the data directory from a backup")
 
 // start is the contents of a file START.
 type start struct {
@@ -60,7 +60,7 @@ func parseStart(b []byte) (s start, err error) {
 		return s, newer
 	}
 	if err != nil || !bytes.Equal(b, s.text()) {
-		return s, fmt.Errorf("%q is damaged; %w", b, errPart)
+		return s, fmt.Errorf("%q is corrupt; %w", b, errPart)
 	}
 	return s, nil
 }
@@ -70,7 +70,7 @@ func (d *Dir) readStart(name string) (start, error) {
 	file := filepath.Join(d.path, name, startFile)
 	b, err := safefile.ReadFile(file)
 	if errors.Is(err, os.ErrNotExist) {
-		return start{}, fmt.Errorf("%s is missing, so %s is not the folder that was there: %w", file, name, errPart)
+		return start{}, fmt.Errorf("%s is missing, so %s is not the directory that was there: %w", file, name, errPart)
 	}
 	if err != nil {
 		return start{}, err
@@ -100,7 +100,7 @@ func (d *Dir) strayParts() (list []string) {
 // makeParts creates the parts at a first start, or continues where an interrupted first start stopped.
 func (d *Dir) makeParts() error {
 	if raftlog.Exists(d.Raft()) { // node.json and the parts are written before the log
-		return fmt.Errorf("%s: %w: it says that the first start never finished, but there is a raft log",
+		return fmt.Errorf("%s: %w: it says that the first start never finished, but there is a Raft log",
 			filepath.Join(d.path, NodeFile), errNodeFile)
 	}
 
@@ -158,7 +158,7 @@ func (d *Dir) checkParts() (uint64, error) {
 			return 0, err
 		}
 		if s.disk != d.info.Disk {
-			return 0, fmt.Errorf("%s belongs to another data folder (%s, this one is %s): %w", name, s.disk,
+			return 0, fmt.Errorf("%s belongs to another data directory (%s, this one is %s): %w", name, s.disk,
 				d.info.Disk, errPart)
 		}
 		counts = append(counts, s.starts)

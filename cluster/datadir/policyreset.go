@@ -15,7 +15,7 @@ import (
 const policyResetFile = "policy-reset.json"
 
 // PolicyReset is a policy that an operator has left in the folder of a stopped node. The node proposes it at its next
-// start (docs/internals/policy.md).
+// start (docs/internals/identity.md).
 type PolicyReset struct {
 	Document []byte `json:"document"` // from keyring.Cipher.SealFile
 

@@ -247,12 +247,12 @@ func TestOneOfTwoRestoresTakesOverTheObjects(t *testing.T) {
 		}
 		heir.Remove("b")
 		time.Sleep(archivetest.SweptWithin)
-		old.AwaitError("has taken over the tier")
+		old.AwaitError("has taken over tiered storage")
 		heir.WantKept(objects)
 
 		heir.Restart() // a new leader knows the advice before its first sweep
 		time.Sleep(3 * time.Second)
-		if advice := heir.Advice(); !strings.Contains(advice, "delete its folder "+id+"/") {
+		if advice := heir.Advice(); !strings.Contains(advice, "delete its directory "+id+"/") {
 			t.Errorf("the advice is %q", advice)
 		}
 		old.Stop("n1")
@@ -292,7 +292,7 @@ func TestUndoingAFenceTakesTheObjectsBack(t *testing.T) {
 		next := old.Restore(false)
 		next.Fence()
 		next.AwaitAdvice("may need them")
-		old.AwaitError("has taken over the tier")
+		old.AwaitError("has taken over tiered storage")
 	})
 }
 

@@ -103,7 +103,7 @@ func TestTwoRestoresWithoutAFenceLeaveNothingBehind(t *testing.T) {
 
 		third.Remove("b")
 		third.Fence()
-		third.AwaitAdvice("delete its folder " + secondID)
+		third.AwaitAdvice("delete its directory " + secondID)
 		third.AwaitAdvice("waxwing cluster fence --old " + firstID)
 
 		third.Check(admin.New(third.Connect()).Cluster().FenceAncestor(t.Context(), firstID))

@@ -368,7 +368,7 @@ func TestCopyUndoesAPurgeButSurprisesNoGroup(t *testing.T) {
 			s.createGroup("workers", "old.>")
 			return nil
 		}
-		s.wantRefused(o, "repeat the jobs in it: workers", kept)
+		s.wantRefused(o, "repeat the records in it: workers", kept)
 
 		o.Confirm = nil
 		o.RepeatForGroups = true

@@ -4,5 +4,5 @@
 // The value is what this node believes. A leader that is cut off still counts as one until raft steps down; package
 // readindex asks a majority.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package leader

@@ -15,7 +15,7 @@ import (
 )
 
 // fallbackAfter is how long an address is tried alone. A silent DNS server or a vanished host takes seconds to fail,
-// which is longer than an election may wait (docs/internals/members.md).
+// which is longer than an election may wait (docs/internals/raft.md).
 const fallbackAfter = 100 * time.Millisecond
 
 type noFallback struct{}

@@ -11,5 +11,5 @@
 //
 // It does not know what is sent over a link, nor who is a member: its owner says so.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package peer

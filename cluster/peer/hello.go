@@ -77,7 +77,7 @@ func readWelcome(t *tls.Conn) (*protocol.PeerWelcome, error) {
 		return nil, &RefusedError{m.Code, m.Text}
 	}
 
-	return nil, &RefusedError{protocol.CodeMalformed, fmt.Sprintf("PEER_HELLO was answered by %v", m.Kind())}
+	return nil, &RefusedError{protocol.CodeMalformed, fmt.Sprintf("the response to PEER_HELLO was %v", m.Kind())}
 }
 
 // readFirst reads the one frame that precedes the link's own protocol. No later bytes may have arrived yet: they would
@@ -94,7 +94,7 @@ func readFirst(t *tls.Conn) (uint64, protocol.Message, error) {
 
 	id, m, err := protocol.Decode(body)
 	if err == nil && frames.Buffered() > 0 {
-		err = errors.New("bytes follow it before it was answered")
+		err = errors.New("more bytes arrived before the response to it")
 	}
 	return id, m, err
 }

@@ -496,7 +496,7 @@ func (l *Links) hello(ctx context.Context, raw net.Conn, node string, key Key, f
 
 	// A host that the node has moved away from may have started again with an empty folder. That is not the node.
 	if fallback && IsEmpty(answer) {
-		return nil, errors.New("a node with this name and an empty data folder runs there")
+		return nil, errors.New("a node with this name and an empty data directory runs there")
 	}
 	if err := l.checkNode(&peer, answer); err != nil {
 		return nil, err

@@ -19,13 +19,14 @@ func newMetrics(r prometheus.Registerer) *metrics {
 	auto := promauto.With(r)
 	m := &metrics{
 		links: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_peer_links",
-			Help: "Open links to other nodes, accepted and dialed."}),
+			Help: "Open links to other nodes, inbound and outbound."}),
 		refusals: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_peer_refused_total",
-			Help: "Links refused by this node, by reason."}, []string{"reason"}),
+			Help: "Links that this node refused."}, []string{"reason"}),
 		breaks: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_peer_link_breaks_total",
-			Help: "Links to other nodes that ended by accident, by purpose."}, []string{"purpose"}),
+			Help: "Links to other nodes that broke unexpectedly. 'waxwing cluster status' reports a link after 5 breaks in 5 " +
+				"minutes."}, []string{"purpose"}),
 		refusedMessages: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_peer_link_refused_messages_total",
-			Help: "Messages between nodes that exceeded a limit."}, []string{"purpose"}),
+			Help: "Messages between nodes that exceeded a limit. The log gives the reason."}, []string{"purpose"}),
 	}
 
 	// Create the series at zero, so that their first increase is visible.

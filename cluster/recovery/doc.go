@@ -8,5 +8,5 @@
 //
 // It does not talk to other nodes.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package recovery

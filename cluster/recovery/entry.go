@@ -80,7 +80,7 @@ func (e *StoppedEntry) read(keys *keyring.Ring) (err error) {
 	case err != nil:
 		return err
 	case e.Index < first || e.Index > last || e.Index == 0:
-		return fmt.Errorf("the raft log of node %s has entries %d to %d, not %d", e.Node, first, last, e.Index)
+		return fmt.Errorf("the Raft log of node %s has entries %d to %d, not %d", e.Node, first, last, e.Index)
 	case sealed && e.Index <= head.Point.Index:
 		return fmt.Errorf("entry %d was applied and sealed: the node starts after entry %d", e.Index, head.Point.Index)
 	}
@@ -90,7 +90,7 @@ func (e *StoppedEntry) read(keys *keyring.Ring) (err error) {
 		return err
 	}
 	if entry.Type != raft.LogCommand {
-		return fmt.Errorf("entry %d is one of raft's own (%v), which always applies", e.Index, entry.Type)
+		return fmt.Errorf("entry %d is one of Raft's own (%v), which always applies", e.Index, entry.Type)
 	}
 
 	sum := sha256.Sum256(entry.Data)

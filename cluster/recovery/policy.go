@@ -34,8 +34,8 @@ func ResetRevocations(path, node string, r *datadir.RevocationReset) error {
 	return withStoppedNode(path, node, func(dir *datadir.Dir) error {
 		pending, _ := dir.RevocationReset() // A damaged one may be replaced.
 		if pending != nil && pending.Revoke != (protocol.Revocation{}) && pending.Revoke != r.Revoke {
-			return errors.New("an earlier reset names something else to revoke, and a reset has room for one entry; " +
-				"start the nodes first, or delete revocation-reset.json in the data folder to give that one up")
+			return errors.New("an earlier reset names something else to revoke, and a reset has room for one entry; start " +
+				"the nodes first, or delete revocation-reset.json in the data directory to give that one up")
 		}
 		return dir.SetRevocationReset(r)
 	})

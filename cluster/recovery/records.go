@@ -45,7 +45,7 @@ func (s *Survivor) verify(ctx context.Context, report func(storage.SegmentStatus
 	case err != nil:
 		return err
 	case damaged > 0:
-		return fmt.Errorf("%d sealed segments are damaged, and %w; the first: %s", damaged, errSurvivorDamaged, firstDamage)
+		return fmt.Errorf("%d sealed segments are corrupt, and %w; the first: %s", damaged, errSurvivorDamaged, firstDamage)
 	}
 
 	// The sealed segments, followed by the records that are only in the raft log, must cover each partition.

@@ -65,7 +65,7 @@ func (s *Survivor) Recover(ctx context.Context, o RecoverOptions) error {
 	// had recorded its new expected end.
 	if s.Report.Missing != "" {
 		if err := s.changeLog(o, func(log *raftlog.Log) error { return log.ExpectLast(s.Report.Last) }); err != nil {
-			return fmt.Errorf("recover: record that the end of the raft log is lost: %w; check the disk, and run it again", err)
+			return fmt.Errorf("recover: record that the end of the Raft log is lost: %w; check the disk, and run it again", err)
 		}
 	}
 

@@ -32,7 +32,7 @@ import (
 )
 
 // errNotEmpty prevents a restore that would mix the data of two nodes.
-var errNotEmpty = errors.New("the folder is not empty; a restore writes into an empty or a new one only")
+var errNotEmpty = errors.New("the directory is not empty; restore into an empty or new directory")
 
 // logFileBytes is the size of the raft log files that this package creates. It is the minimum, to fit on any disk.
 var logFileBytes = int(storage.LogFileBytes(0))
@@ -111,7 +111,7 @@ func (r *restorer) checkFolder() (unfinished bool, err error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("data folder: %w", err)
+		return false, fmt.Errorf("data directory: %w", err)
 	}
 
 	var names []string
@@ -169,7 +169,7 @@ func (r *restorer) withAdvice(err error) error {
 	case durable.IsDiskFull(err):
 		return fmt.Errorf("%w; free disk space or choose another --data-dir, and run the command again", err)
 	case isFile && path.Op == "mkdir":
-		return fmt.Errorf("%w; create the data folder, let this user write to it, and run the command again", err)
+		return fmt.Errorf("%w; create the data directory, let this user write to it, and run the command again", err)
 	case isFile && !IsDamage(err):
 		return fmt.Errorf("%w; check the disk and the permissions of that path, and run the command again", err)
 	}

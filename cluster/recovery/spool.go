@@ -12,7 +12,7 @@ import (
 )
 
 // ErrScratch means that the temporary file of TopicSource.Read has failed, for example because its disk is full.
-var ErrScratch = errors.New("give --scratch a writable folder with more free space")
+var ErrScratch = errors.New("set --scratch to a writable directory with more free space")
 
 // spool holds values until the end of their object proves that they are authentic. Its file has no name, and its key is
 // only in memory, so nothing readable remains however the process ends.

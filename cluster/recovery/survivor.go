@@ -150,7 +150,7 @@ func (s *Survivor) check(ctx context.Context, report func(storage.SegmentStatus)
 	}
 
 	if err != nil {
-		return fmt.Errorf("data folder %s: %w", s.dir.Path(), err)
+		return fmt.Errorf("data directory %s: %w", s.dir.Path(), err)
 	}
 	return nil
 }
@@ -333,8 +333,8 @@ func (s *Survivor) classify() error {
 		return fmt.Errorf("the log of node %s is incomplete and does not list it as a member of the cluster: recover "+
 			"on a member", report.Node)
 	case report.Cluster == "":
-		return fmt.Errorf("the cluster of node %s never got its id, so nothing was ever acknowledged: begin anew with "+
-			"empty folders", report.Node)
+		return fmt.Errorf("the cluster of node %s never got its id, so nothing was ever acknowledged: start over with "+
+			"empty data directories", report.Node)
 	case report.State == MajorityLost && otherVoters == 0 && report.Missing != "":
 		report.State = LogShortened
 	case report.State == MajorityLost && otherVoters == 0:

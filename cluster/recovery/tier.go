@@ -11,7 +11,7 @@ import (
 )
 
 // ErrTierDamaged means that an entry can be restored, but not all of its tiered records can be read then.
-var ErrTierDamaged = errors.New("objects of the tier are missing or damaged")
+var ErrTierDamaged = errors.New("objects in tiered storage are missing or corrupt")
 
 // Tiered describes the records of a state that are only in the bucket. A restore does not copy them.
 type Tiered struct {
@@ -80,11 +80,11 @@ func (r *replayer) checkTier(ctx context.Context, check TierCheck) error {
 	switch err := store.CheckMarker(ctx, view.Tiering().ID); {
 	case errors.Is(err, tier.ErrNoMarker):
 		report.MarkerError = report.Marker +
-			" is missing, so nodes do not accept this bucket; copy the whole folder tier/ into it from the original bucket"
+			" is missing, so nodes do not accept this bucket; copy the whole tier/ directory into it from the original bucket"
 	case err != nil && check == TierMarker:
 		report.MarkerError = err.Error()
 	case err != nil:
-		return fmt.Errorf("check the tier: %w", err)
+		return fmt.Errorf("check tiered storage: %w", err)
 	}
 
 	if check == TierMarker {
@@ -95,7 +95,7 @@ func (r *replayer) checkTier(ctx context.Context, check TierCheck) error {
 		r.Progress(ArchiveTier, min(done, report.Bytes), report.Bytes)
 	})
 	if err != nil {
-		return fmt.Errorf("check the tier: %w", err)
+		return fmt.Errorf("check tiered storage: %w", err)
 	}
 
 	report.Damaged = joinDamage(view, damage)

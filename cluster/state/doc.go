@@ -117,5 +117,5 @@
 // The package does no I/O, starts no goroutine, reads no clock and does not know what a policy document means. It
 // relies on the proposer of a command to validate records (package batch) and to check the policy.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package state

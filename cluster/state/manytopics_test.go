@@ -199,8 +199,8 @@ func TestLimitsThatForgetAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	rows := []string{"remembered producers |", "producers of one identity |", "pairs of producer and partition |",
-		"idle transactional ids |"}
+	rows := []string{"Tracked producers |", "Producers per identity |", "Producer-partition pairs |",
+		"Idle transactional IDs |"}
 	for _, memory := range []uint64{256 << 20, 1 << 30, 8 << 30} {
 		l := apply.Limits{}.WithDefaults().ForMemory(memory)
 		values := []int{l.Producers, min(l.Producers, l.PrincipalProducers), l.Windows, l.TransactionalIDs}

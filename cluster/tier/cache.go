@@ -430,7 +430,7 @@ func (c *cache) throttleLocked(acct *account) *Pending {
 // download finds the blocks of a chunk, and downloads them with one request. If it fails midway, it returns the intact
 // blocks before the failure together with the error.
 func (c *cache) download(acct *account, p *topicstate.Partition, ch *chunk) (blocks []block, _ error) {
-	ctx, cancel := progress.WithTimeout(c.ctx, downloadTimeout, fmt.Errorf("no answer in %v", downloadTimeout))
+	ctx, cancel := progress.WithTimeout(c.ctx, downloadTimeout, fmt.Errorf("no response in %v", downloadTimeout))
 	defer cancel()
 
 	idx := c.store.index(p)

@@ -50,5 +50,5 @@
 //
 // The package does not decide when objects are written or deleted; package offloader does.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package tier

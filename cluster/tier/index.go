@@ -26,7 +26,7 @@ func (s *Store) index(p *topicstate.Partition) index { return index{p, s.cachedT
 func (s *Store) uncachedIndex(p *topicstate.Partition) index { return index{p, s.readTable} }
 
 // errUnreachable means that records cannot be found, because every object with a link to them is missing or damaged.
-var errUnreachable = fmt.Errorf("%w: the object that says where these records are in the bucket is missing or damaged",
+var errUnreachable = fmt.Errorf("%w: the index object that locates these records in the bucket is missing or corrupt",
 	storage.ErrCorrupt)
 
 // isUnreachable reports whether a link only stands in for objects that cannot be found.
@@ -149,7 +149,7 @@ func (idx index) objectAt(ctx context.Context, at topic.Offset) (*tierstate.Tier
 		return link, err
 	}
 
-	return nil, fmt.Errorf("%w: the tier of partition %d ends before offset %d", storage.ErrRange, idx.p.ID, at)
+	return nil, fmt.Errorf("%w: tiered storage for partition %d ends before offset %d", storage.ErrRange, idx.p.ID, at)
 }
 
 // blocks returns the blocks of an object that end after the offset from. Without an error, there is at least one. An

@@ -71,7 +71,7 @@ func (s *Store) CheckMarker(ctx context.Context, id string) error {
 
 	body, err := s.Bucket.Get(ctx, MarkerName(id), 0, -1)
 	if errors.Is(err, bucket.ErrNotFound) {
-		return fmt.Errorf("%w %s; give every node the same bucket, with all of its folder tier/", ErrNoMarker,
+		return fmt.Errorf("%w %s; give every node the same bucket, including its whole tier/ directory", ErrNoMarker,
 			MarkerName(id))
 	} else if err != nil {
 		return err

@@ -29,7 +29,7 @@ import (
 
 const (
 	// blockBytes is the target size of a block, and so the least that a reader downloads. A single batch may be larger,
-	// and earlier releases wrote blocks of 256 KiB. Smaller blocks would make the table the larger download.
+	// and readers accept blocks of any size. Smaller blocks would make the table the larger download.
 	blockBytes = 64 << 10
 
 	objectBytes = 256 << 20

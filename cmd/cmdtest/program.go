@@ -1,7 +1,7 @@
 // Package cmdtest lets a test program act as waxwing. It is for the tests in test/e2e, which cannot import
 // cmd/internal.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package cmdtest
 
 import (

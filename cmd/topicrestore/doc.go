@@ -6,5 +6,5 @@
 //
 // The package keeps nothing on disk. The cluster knows how far an import is, so any machine can resume it.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package topicrestore

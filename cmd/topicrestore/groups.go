@@ -76,8 +76,8 @@ func (r *restore) resumingGroups(placed []string) (names []string) {
 	left := r.source.View.GroupsThatLeft(r.source.Topic)
 	for _, name := range placed {
 		if _, hadLeft := slices.BinarySearch(left, topic.Name(name)); hadLeft && r.source.Topic.Spec.Queue {
-			r.warnf("group %s had left the queue before the queue was removed, "+
-				"and is not attached again: the restored queue keeps no jobs for it", name)
+			r.warnf("group %s had left the queue before the queue was removed, and is not attached again: the restored queue "+
+				"keeps no records for it", name)
 		} else {
 			names = append(names, name)
 		}
@@ -163,7 +163,7 @@ func (r *restore) warnOfRemovedGroups() {
 
 	if len(names) > 0 {
 		r.warnf("groups that were removed in the hour before the topic are not restored: %s; if one of them consumed the "+
-			"topic, create it again and set its position with 'waxwing group reset', or it repeats or skips jobs",
+			"topic, create it again and set its position with 'waxwing group reset', or it repeats or skips records",
 			strings.Join(names, ", "))
 	}
 }
@@ -181,8 +181,9 @@ func (r *restore) warnOfPlacedGroup(ctx context.Context, former *groupstate.Grou
 		return !hasOtherTopics
 	})
 	if isRevived && hasOtherTopics {
-		r.warnf("group %s is restored with its old positions in its other topics, too, so it may repeat jobs there; "+
-			"jobs that those topics have deleted since then are not restored, and 'group show' counts them as lost", former.Name)
+		r.warnf("group %s is restored with its old positions in its other topics, too, so it may repeat records there; "+
+			"records that those topics have deleted since then are not restored, and 'group show' counts "+
+			"them as lost", former.Name)
 	}
 
 	deadLetters := former.Spec.DeadLetter

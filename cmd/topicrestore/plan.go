@@ -40,7 +40,7 @@ func (r *restore) plan(ctx context.Context) (*protocol.ImportPlanned, error) {
 
 	if others := otherGroups(plan); others != "" && r.isCopy() && !r.RepeatForGroups {
 		r.declined = true
-		return nil, fmt.Errorf("groups match the name %s, and would repeat the jobs in it: %s; choose another name, or "+
+		return nil, fmt.Errorf("groups match the name %s, and would repeat the records in it: %s; choose another name, or "+
 			"accept that with --repeat-for-groups", r.name, others)
 	}
 

@@ -316,7 +316,7 @@ func ask[A protocol.Message](ctx context.Context, r *restore, step protocol.Mess
 
 	answer, ok := message.(A)
 	if err == nil && !ok {
-		err = fmt.Errorf("the broker answers %v with %v; report this bug", step.Kind(), message.Kind())
+		err = fmt.Errorf("the broker responded to %v with %v; report this bug", step.Kind(), message.Kind())
 	}
 
 	return answer, err

@@ -93,7 +93,7 @@ func (r *restore) fitMaxBytes(sizes []partitionSize, plan *protocol.ImportPlanne
 		r.sizeWarning = fmt.Sprintf("restored records take more space than the originals: a partition uses up to %v of its "+
 			"max_bytes of %v; change that with --max-bytes", units.Bytes(largest), units.Bytes(limit))
 	case isGiven && keepsJobs(plan):
-		r.sizeWarning = fmt.Sprintf("the queue refuses publishes while a partition has %v of unfinished jobs; for more "+
+		r.sizeWarning = fmt.Sprintf("the queue refuses publishes while a partition has %v of unfinished records; for more "+
 			"room, use --max-bytes %v", units.Bytes(limit), asSetting(roundUp(largest)))
 	case isGiven:
 		r.sizeWarning = fmt.Sprintf("max_bytes immediately deletes the oldest records beyond %v in a partition; "+

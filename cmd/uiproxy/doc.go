@@ -6,5 +6,5 @@
 //   - Host must be the proxy's own address, which defeats DNS rebinding.
 //   - The request must not come from another origin. Other ports of localhost are other origins.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package uiproxy

@@ -26,7 +26,7 @@ const upstreamIdleTimeout = 50 * time.Second
 
 // Errors of Open wrap these.
 var (
-	ErrUnreachable = errors.New("no broker answers")
+	ErrUnreachable = errors.New("no broker responds")
 	ErrRefused     = errors.New("the broker refuses the connection")
 )
 

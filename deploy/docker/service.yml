@@ -1,4 +1,4 @@
-# Adds a service that is not root to docker-compose.yml, with a certificate of its own. See docs/guides/compose.md.
+# Adds a service that is not root to docker-compose.yml, with a certificate of its own. See docs/guides/docker.md.
 
 x-waxwing: &waxwing
   image: waxwing:local

@@ -10,9 +10,9 @@ groups:
         annotations:
           summary: "Prometheus cannot scrape {{ $labels.instance }}"
           description: >-
-            Run `waxwing cluster status`. If the node answers there, the fault is in the scrape: the page Targets of
-            Prometheus shows the error, often an expired certificate or a missing right `observe`. A node with an empty
-            disk refuses scrapes. If its process has ended, the exit code and the last line of its log say why
+            Run `waxwing cluster status`. If the node responds there, the fault is in the scrape: the Targets page of
+            Prometheus shows the error, often an expired certificate or a missing `observe` permission. A node with an
+            empty disk refuses scrapes. If its process has ended, the exit code and the last line of its log say why
             (docs/reference/cli.md). Of three nodes only one may be down, so postpone maintenance of the others.
 
       - alert: WaxwingNodeNotReady
@@ -23,7 +23,7 @@ groups:
           summary: "{{ $labels.instance }} runs, but is not ready"
           description: >-
             On the node, run `waxwing healthcheck -c FILE --page /readyz`, which names the check that fails: the node
-            has no contact with a majority, has damaged data, cannot use the policy, or its certificate has expired. A
+            has no contact with a majority, has corrupt data, cannot use the policy, or its certificate has expired. A
             restart cures none of these.
 
       # In Kubernetes, a pod that is gone has no series `up`. So a cluster counts for a day after its last scrape, unless
@@ -45,8 +45,9 @@ groups:
           description: >-
             A majority of the nodes is down, or they cannot reach each other's peer port, so nothing is acknowledged.
             `waxwing cluster status` shows which nodes answer, also without a leader. Bring them back with their disks;
-            then nothing is lost. Only if their disks are gone, follow docs/runbooks/lost-majority.md. If the status is
-            ok, Prometheus cannot scrape any node. If you have removed the cluster, silence this alert for a day.
+            then nothing is lost. Only if their disks are gone, follow docs/runbooks/disaster-recovery.md. If the
+            status is ok, Prometheus cannot scrape any node. If you have removed the cluster, silence this alert for a
+            day.
 
       - alert: WaxwingNoCommits
         expr: |-
@@ -76,7 +77,7 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "The leader gets no answer from {{ $labels.peer }}"
+          summary: "The leader receives no response from {{ $labels.peer }}"
           description: >-
             The cluster has one copy fewer than it should. If the node runs, look for `peer refused` in its log and in
             the leader's, and check the network between their peer ports. If it is gone for good, replace it
@@ -102,7 +103,7 @@ groups:
             Free space is less than twice the guard, below which publishes are refused. Find the large topics and those
             without retention with `waxwing topic ls`, and limit them with `waxwing topic alter NAME --max-age 7d` or
             `--max-bytes`. Or enlarge the disks. Every node stores every topic, so more nodes add no space.
-            Tiered topics make room by themselves, unless `waxwing cluster status` says that the tier fails.
+            Tiered topics free space automatically, unless `waxwing cluster status` reports a tiered storage failure.
 
       - alert: WaxwingDiskFull
         expr: waxwing_storage_full == 1
@@ -112,9 +113,9 @@ groups:
           summary: "The disk of {{ $labels.instance }} is full"
           description: >-
             The node has freed all that it can. Once a majority is full, publishes are refused; reading continues. Lower
-            the retention of large topics, remove a topic, or enlarge the disk. Never delete files in the data folder.
-            With tiered topics, first see in `waxwing cluster status` why their records do not move. Publishing resumes
-            by itself.
+            the retention of large topics, remove a topic, or enlarge the disk. Never delete files in the data
+            directory. With tiered topics, first see in `waxwing cluster status` why their records do not move.
+            Publishing resumes by itself.
 
       - alert: WaxwingNodeBehind
         expr: waxwing_raft_lag_seconds >= 8
@@ -173,7 +174,7 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} has damaged data that was not repaired"
+          summary: "{{ $labels.instance }} has corrupt data that was not repaired"
           description: >-
             A node repairs a segment from another node by itself, so no intact copy is in reach. Start all other nodes.
             On a single node, stop it, run `waxwing storage verify DATA-DIR` to see which records are affected, and
@@ -187,8 +188,8 @@ groups:
           summary: "{{ $labels.instance }} has other data than another node"
           description: >-
             Nodes must store the same records, so this is a bug or failing hardware. The nodes' logs name the segment.
-            Stop the node that differs from the majority, keep a copy of its data folder for a bug report, and replace
-            it (docs/runbooks/nodes.md).
+            Stop the node that differs from the majority, keep a copy of its data directory for a bug report, and
+            replace it (docs/runbooks/nodes.md).
 
       - alert: WaxwingHistoriesDiffer
         expr: increase(waxwing_cluster_history_conflicts_total[1h]) > 0
@@ -197,7 +198,7 @@ groups:
           summary: "{{ $labels.instance }} and another node have applied different entries"
           description: >-
             A node that the majority contradicts has ended. If no majority agrees, writes are refused. Keep all data
-            folders, and follow docs/runbooks/divergence.md.
+            directories, and follow docs/runbooks/divergence.md.
 
       - alert: WaxwingOldClusterNotFenced
         expr: waxwing_cluster_unfenced_ancestors > 0
@@ -217,8 +218,8 @@ groups:
           summary: "Deleted records are still on the disk of {{ $labels.instance }}"
           description: >-
             `waxwing cluster status` says why erasing cannot go on, usually because the disk is full or a segment is
-            damaged (docs/operations/erasure.md). This rule has the default of `storage.erase_within`; change it with that setting,
-            and remove it if erasure is off.
+            corrupt (docs/operations/erasure.md). This rule has the default of `storage.erase_within`; change it with
+            that setting, and remove it if erasure is off.
 
       - alert: WaxwingEncryptionKeyRemoved
         expr: waxwing_encryption_removed_keys > 0
@@ -237,7 +238,7 @@ groups:
           summary: "A restore from the archive would lose the last {{ $value | humanizeDuration }}"
           description: >-
             `waxwing cluster status` says why uploads fail. Without an error, the bucket is slower than the publishers.
-            Act before the raft log is trimmed, which leaves a gap (docs/runbooks/archive.md).
+            Act before the Raft log is trimmed, which leaves a gap (docs/runbooks/archive.md).
 
       - alert: WaxwingArchiveUnusable
         expr: |-
@@ -257,7 +258,7 @@ groups:
         annotations:
           summary: "The archive has a period that cannot be restored"
           description: >-
-            Entries left the raft log before they were uploaded, or something deleted objects. The next base ends the
+            Entries left the Raft log before they were uploaded, or something deleted objects. The next base ends the
             gap by itself, and this alert ends an hour later (docs/runbooks/archive.md).
 
       - alert: WaxwingArchiveFailing
@@ -436,23 +437,24 @@ groups:
         annotations:
           summary: "The queue {{ $labels.topic }} is {{ $value | humanizePercentage }} full"
           description: >-
-            A full queue refuses publishes. `waxwing topic show QUEUE` names the group with the most unfinished jobs.
+            A full queue refuses publishes. `waxwing topic show QUEUE` names the group with the most unfinished records.
             Start more workers for that group, or remove it with `waxwing group rm GROUP` if nobody uses it. Or raise
             `--max-records` or `--max-bytes` with `waxwing topic alter`.
 
-      # Only the leader exports the troubles. With last_over_time, an election or a failed scrape restarts no alert.
+      # Only the leader exports the health issues. With last_over_time, an election or a failed scrape restarts no
+      # alert.
       - alert: WaxwingGroupLosingJobs
-        # The counter also has a Kafka group's loss, whose trouble ends with its next commit.
+        # The counter also has a Kafka group's loss, whose health issue ends with its next commit.
         expr: >-
           max by (namespace, job, group) (last_over_time(waxwing_group_trouble{trouble="losing jobs"}[2m])) > 0
           or max by (namespace, job, group) (increase(waxwing_group_lost_records_total[1h])) > 0
         labels: {severity: critical}
         annotations:
-          summary: "The group {{ $labels.group }} is losing jobs"
+          summary: "The group {{ $labels.group }} is losing records"
           description: >-
-            Retention, a purge or erasure has deleted jobs that the group had not finished. `waxwing group show GROUP`
-            says how many. Add workers, or raise the topic's limits with `waxwing topic alter`. The alert ends an hour
-            after the group has gone on, or was reset.
+            Retention, a purge or erasure has deleted records that the group had not finished. `waxwing group show
+            GROUP` says how many. Add workers, or raise the topic's limits with `waxwing topic alter`. The alert ends an
+            hour after the group has gone on, or was reset.
 
       - alert: WaxwingGroupFailing
         expr: max by (namespace, job, group) (last_over_time(waxwing_group_trouble{trouble="failing"}[2m])) > 0
@@ -461,8 +463,8 @@ groups:
         annotations:
           summary: "The group {{ $labels.group }} is failing"
           description: >-
-            Some of its jobs keep on failing. Read the errors with `waxwing group show GROUP`, and repair the worker
-            or what it calls. To give up on a job that never succeeds, use `waxwing record set-aside`, or set
+            Some of its records keep failing. Read the errors with `waxwing group show GROUP`, and fix the worker
+            or its dependencies. To give up on a record that never succeeds, use `waxwing record set-aside`, or set
             `--max-deliver` and `--dead-letter` with `waxwing group alter`.
 
       - alert: WaxwingGroupStalled
@@ -472,9 +474,9 @@ groups:
         annotations:
           summary: "The group {{ $labels.group }} is stalled"
           description: >-
-            It has workers and a backlog, but nothing is being worked on. Check that the workers ask for jobs and may
+            It has workers and a backlog, but nothing is being worked on. Check that the workers ask for records and may
             consume the topic, or that Kafka consumers commit. `waxwing group show GROUP` shows a limit or an earlier
-            job that holds the others back.
+            record that blocks delivery.
 
       - alert: WaxwingGroupWithoutWorker
         expr: max by (namespace, job, group) (last_over_time(waxwing_group_trouble{trouble="without a worker"}[2m])) > 0
@@ -493,7 +495,7 @@ groups:
         annotations:
           summary: "The group {{ $labels.group }} cannot write dead letters"
           description: >-
-            Jobs that die are parked in their own topic. `waxwing group show GROUP` says why: the dead-letter topic is
+            Dead records are parked in their own topic. `waxwing group show GROUP` says why: the dead-letter topic is
             missing, compacted or over its quota, or the identity that chose it is revoked or has lost a permission.
             Choose the topic again with `waxwing group alter GROUP --dead-letter TOPIC`.
 
@@ -501,7 +503,7 @@ groups:
         expr: max by (namespace, job, group) (last_over_time(waxwing_group_trouble{trouble="dead jobs"}[2m])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "The group {{ $labels.group }} has dead jobs"
+          summary: "The group {{ $labels.group }} has dead records"
           description: >-
             They were rejected, or delivered too often. `waxwing dlq ls GROUP` lists them with the reason. Repair the
             worker and run `waxwing dlq replay GROUP`, or discard them with `waxwing dlq purge GROUP`.

@@ -83,7 +83,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingNoCommits", job="waxwing"}', value: 1}
 
-  - name: a follower does not answer
+  - name: a follower does not respond
     interval: 1m
     input_series:
       - {series: 'waxwing_raft_peer_contact_seconds{job="waxwing", peer="a"}', values: 0+60x5}
@@ -201,7 +201,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingDecoderPanicked", job="waxwing", instance="a"}', value: 1}
 
-  - name: damage stays; damage that is repaired does not count
+  - name: corruption stays; corruption that is repaired does not count
     interval: 1m
     input_series:
       - {series: 'waxwing_storage_damaged_segments{job="waxwing", instance="a"}', values: 1x15}
@@ -289,7 +289,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingArchiveUnusable", job="waxwing"}', value: 1}
 
-  - name: a standby lacks the tier; a download of another node has failed once
+  - name: a standby lacks tiered storage; a download of another node has failed once
     interval: 1m
     input_series:
       - {series: 'waxwing_tier_failing{job="waxwing", instance="a"}', values: 1x15}
@@ -498,7 +498,7 @@ tests:
         exp_samples:
           - {labels: '{alertname="WaxwingQueueNearlyFull", job="waxwing"}', value: 1}
 
-  - name: groups are in trouble; a short one does not count, and a missed scrape does no harm
+  - name: groups have health issues; a short one does not count, and a missed scrape does no harm
     interval: 1m
     input_series:
       - {series: 'waxwing_group_trouble{job="waxwing", group="g0", trouble="losing jobs"}', values: 1x7}

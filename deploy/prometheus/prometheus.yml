@@ -1,4 +1,5 @@
-# Scrapes three nodes. docs/operations/metrics.md says how to get the certificate; its identity needs the right observe.
+# Scrapes three nodes. docs/operations/monitoring.md says how to get the certificate; its identity needs the observe
+# permission.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// TestContainerPageInPodman runs the commands of docs/guides/container.md with Podman, and builds release.Dockerfile
-// whole. Podman gets namespaces of its own, so it changes no firewall rule of this machine, and can download nothing.
+// TestContainerPageInPodman runs the single-container commands of docs/guides/docker.md with Podman, and builds
+// release.Dockerfile whole. Podman gets namespaces of its own, so it changes no firewall rule of this machine, and can
+// download nothing.
 func TestContainerPageInPodman(t *testing.T) {
 	need(t, "podman", "/usr/lib/podman/aardvark-dns", "debootstrap", "apt-get", "ip", "curl", "kcat")
 	if os.Geteuid() != 0 {
@@ -70,12 +71,17 @@ func importGoImage(t *testing.T) string {
 // podmanCommands returns the commands of the page, changed as its section on Podman says. The broker runs in the
 // background, and the page's command line is the program from its image.
 func podmanCommands(t *testing.T) (script string) {
-	page, err := os.ReadFile("../../docs/guides/container.md")
+	page, err := os.ReadFile("../../docs/guides/docker.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
+	singleContainer, _, found := strings.Cut(string(page), "\n## Docker Compose\n")
+	if !found {
+		t.Fatal("the page has no section Docker Compose, at which the commands for Podman end")
+	}
+
+	for _, block := range regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(singleContainer, -1) {
 		script += block[1]
 	}
 	script = strings.NewReplacer("docker build", "podman build --format docker", "docker ", "podman ").Replace(script)

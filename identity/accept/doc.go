@@ -3,5 +3,5 @@
 //
 // The package does not count or log refusals, and it knows hosts only by their addresses.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package accept

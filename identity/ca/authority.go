@@ -195,7 +195,7 @@ func InitWith(dir string, o Options) (*Authority, error) {
 		return nil, fmt.Errorf("init CA: %w", err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, MetaFile)); err == nil {
-		return nil, fmt.Errorf("init CA: %s holds a CA already; use it, or choose another folder", dir)
+		return nil, fmt.Errorf("init CA: %s holds a CA already; use it, or choose another directory", dir)
 	}
 	if err := safefile.MkdirPrivate(dir); err != nil {
 		return nil, fmt.Errorf("init CA: %w", err)
@@ -281,7 +281,7 @@ func (a *Authority) load() error {
 
 	var m meta
 	if err := json.Unmarshal(text, &m); err != nil {
-		return fmt.Errorf("%s: %w; restore it from a copy of the CA's folder", MetaFile, err)
+		return fmt.Errorf("%s: %w; restore it from a copy of the CA directory", MetaFile, err)
 	}
 	if m.Version != metaVersion {
 		return fmt.Errorf("%s: format version %d, this program knows %d; use the release of waxwing that wrote the file",

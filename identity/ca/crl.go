@@ -104,12 +104,12 @@ func (a *Authority) readCRL() ([]x509.RevocationListEntry, int64, error) {
 
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return nil, 0, fmt.Errorf("%s: the file is not PEM; restore it from the latest copy of the CA's folder", CRLFile)
+		return nil, 0, fmt.Errorf("%s: the file is not PEM; restore it from the latest copy of the CA directory", CRLFile)
 	}
 
 	list, err := x509.ParseRevocationList(block.Bytes)
 	if err != nil {
-		return nil, 0, fmt.Errorf("%s: %w; restore it from the latest copy of the CA's folder", CRLFile, err)
+		return nil, 0, fmt.Errorf("%s: %w; restore it from the latest copy of the CA directory", CRLFile, err)
 	}
 
 	if a.issuing == nil {
@@ -119,7 +119,7 @@ func (a *Authority) readCRL() ([]x509.RevocationListEntry, int64, error) {
 
 	// During a rotation, the newest list is still that of the former CA.
 	if err := list.CheckSignatureFrom(a.issuing); err != nil && !a.signedByFormer(list) {
-		return nil, 0, fmt.Errorf("%s: %w; restore it from the latest copy of the CA's folder", CRLFile, err)
+		return nil, 0, fmt.Errorf("%s: %w; restore it from the latest copy of the CA directory", CRLFile, err)
 	}
 	return list.RevokedCertificateEntries, list.Number.Int64(), nil
 }

@@ -7,5 +7,5 @@
 // (the issuing CA), ca.json (trust domain) and crl.pem (once something was revoked). Keys are ECDSA P-256, PKCS#8, mode
 // 0600. Between Rotate and Retire, ca.crt also has the replaced issuing CAs, and roots.crt the replaced roots.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package ca

@@ -103,7 +103,7 @@ func Import(text, passphrase []byte) (*Authority, error) {
 
 	der, err := aead.Open(nil, nil, block.Bytes[1+saltBytes:], a.additionalData())
 	if err != nil {
-		return nil, errors.New("the passphrase is wrong, or the file is damaged; use the passphrase that 'waxwing pki " +
+		return nil, errors.New("the passphrase is wrong, or the file is corrupt; use the passphrase that 'waxwing pki " +
 			"export' was given, or export the file again")
 	}
 
@@ -111,7 +111,7 @@ func Import(text, passphrase []byte) (*Authority, error) {
 	signer, ok := key.(crypto.Signer)
 	if err != nil || !ok || trustDomainOf(a.issuing) == "" {
 		return nil, errors.New("the file does not hold a CA that 'waxwing pki init' has created; write it with 'waxwing " +
-			"pki export' from the folder of such a CA")
+			"pki export' from the directory of such a CA")
 	}
 
 	// The file has no ca.json, so the trust domain comes from the CA's certificate.

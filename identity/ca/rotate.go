@@ -126,7 +126,7 @@ func (a *Authority) checkOrigin(old *x509.Certificate) error {
 	case i < 0:
 		return fmt.Errorf("this CA (%s) did not issue it; renew it at its own CA", a.issuing.Subject)
 	case !list[i].Stolen.IsZero():
-		return fmt.Errorf("the key of its CA (%s) was stolen, so it may be forged; get a new one with 'waxwing cert "+
+		return fmt.Errorf("the key of its CA (%s) was compromised, so it may be forged; get a new one with 'waxwing cert "+
 			"enroll' or 'waxwing cert issue'", old.Issuer)
 	}
 	return nil
@@ -173,8 +173,8 @@ func (a *Authority) rotate(o Rotation) error {
 	switch err := a.loadChain(); {
 	case errors.Is(err, os.ErrNotExist) && !o.Stolen.IsZero():
 		// The time of the theft is stored with the former CA's certificate, so it cannot be recorded without that.
-		return fmt.Errorf("--stolen needs the certificate of the stolen CA: copy it to %s from a node's certificate file, "+
-			"where it follows the node's own", a.path(CertFile))
+		return fmt.Errorf("--stolen needs the certificate of the compromised CA: copy it to %s from a node's certificate "+
+			"file, where it follows the node's own", a.path(CertFile))
 	case errors.Is(err, os.ErrNotExist): // the issuing CA is lost, and the root's key is enough to replace it
 	case err != nil:
 		return err

@@ -3,5 +3,5 @@
 //
 // It trusts no server: the Source verifies the signature of each list, and keeps the newest.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package crlfetch

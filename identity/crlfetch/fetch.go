@@ -123,7 +123,7 @@ func fetch(ctx context.Context, client *http.Client, address string) ([]byte, er
 		return nil, fmt.Errorf("%s: the node follows no redirect (status %d); put the final URL into tls.crl_urls",
 			address, answer.StatusCode)
 	default:
-		return nil, fmt.Errorf("%s: the server answers with status %d; check that server, and the URL in tls.crl_urls",
+		return nil, fmt.Errorf("%s: the server responded with status %d; check that server, and the URL in tls.crl_urls",
 			address, answer.StatusCode)
 	}
 

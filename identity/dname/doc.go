@@ -7,5 +7,5 @@
 // The text does not show in which direction a program has listed the attributes, so their order does not count. Neither
 // do case and repeated spaces (RFC 5280, section 7.1).
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package dname

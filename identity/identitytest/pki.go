@@ -1,7 +1,7 @@
 // Package identitytest mints certificates for tests: good ones from a CA in memory, and odd ones on
 // demand. It works inside synctest bubbles, whose clock starts in 2000: mint inside the bubble.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package identitytest
 
 import (

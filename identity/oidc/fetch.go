@@ -195,7 +195,7 @@ func get(ctx context.Context, transport *http.Transport, address string, header 
 
 	body, err = io.ReadAll(io.LimitReader(response.Body, answerBytesMax+1))
 	if len(body) > answerBytesMax {
-		return nil, errors.New("the answer is larger than 1 MiB")
+		return nil, errors.New("the response is larger than 1 MiB")
 	}
 	return body, err
 }

@@ -51,7 +51,7 @@ func ParseKeys(text []byte) (keys []Key, unusable, err error) {
 func parseKey(raw json.RawMessage) (Key, error) {
 	var jwk jose.JSONWebKey
 	if jwk.UnmarshalJSON(raw) != nil {
-		return Key{}, errors.New("is damaged, or is not of the type RSA, EC or Ed25519")
+		return Key{}, errors.New("is corrupt, or is not of the type RSA, EC or Ed25519")
 	}
 
 	rsaKey, isRSA := jwk.Key.(*rsa.PublicKey)
@@ -66,7 +66,7 @@ func parseKey(raw json.RawMessage) (Key, error) {
 
 	thumbprint, err := jwk.Thumbprint(crypto.SHA256)
 	if err != nil {
-		return Key{}, fmt.Errorf("is damaged: %w", err)
+		return Key{}, fmt.Errorf("is corrupt: %w", err)
 	}
 	return Key{ID: jwk.KeyID, Thumbprint: string(thumbprint), public: jwk.Key}, nil
 }

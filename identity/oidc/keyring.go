@@ -74,7 +74,7 @@ func newEntry(name string) *entry {
 func NewKeyring(e Environment, logger *slog.Logger, registerer prometheus.Registerer) *Keyring {
 	fetches := promauto.With(registerer).NewCounterVec(prometheus.CounterOpts{
 		Name: "waxwing_oidc_key_fetches_total",
-		Help: "Attempts to fetch the keys of an OIDC issuer, by their result.",
+		Help: "On an issuing node, attempts to fetch an OIDC issuer's keys: ok or failed.",
 	}, []string{"result"})
 
 	// Both series are exported as 0 before the first fetch.

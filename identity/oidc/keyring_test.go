@@ -175,7 +175,7 @@ func TestTheLogSaysWhyKeysAreMissing(t *testing.T) {
 		s.after(10*time.Second, url, "second")
 		serve(good, `{"kty":"AKP"}`)
 		s.after(time.Hour, url, "second")
-		s.wantLog("key 2 is damaged", 1)
+		s.wantLog("key 2 is corrupt", 1)
 		s.wantLog("level=WARN", 4)
 	})
 }

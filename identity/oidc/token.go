@@ -26,7 +26,7 @@ const clockSkewMax = 5 * time.Minute
 
 var (
 	// ErrUnknownKey means that a token was not signed with any key that is known of its issuer.
-	ErrUnknownKey = errors.New("the token is damaged, or is signed with an unknown key")
+	ErrUnknownKey = errors.New("the token is corrupt, or is signed with an unknown key")
 
 	errMalformed = errors.New("the token is not a JWT that is signed with RSA, ECDSA or EdDSA; check that its file " +
 		"has only the token")

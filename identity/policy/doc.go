@@ -16,5 +16,5 @@
 // The package does not replicate or store documents, and knows neither topics nor certificates: a principal is text
 // that package identity has verified.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package policy

@@ -36,8 +36,8 @@ func (e *MissingKeyError) Error() string {
 	if !e.HasAny {
 		return fmt.Sprintf("this node has no keys of the issuer %s, and its log says why; ask another node", e.Issuer)
 	}
-	return fmt.Sprintf("the token is damaged, or is signed with a key that this node has not got from the issuer %s; "+
-		"if the key is new, try again in a few seconds", e.Issuer)
+	return fmt.Sprintf("the token is corrupt, or is signed with a key that this node has not received from the issuer "+
+		"%s; if the key is new, try again in a few seconds", e.Issuer)
 }
 
 // reasonsMax is the most rules whose objections an error lists.

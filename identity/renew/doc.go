@@ -9,5 +9,5 @@
 // The second step is the commit point. Package identity uses KEY.new if the certificate does not match KEY, so it finds
 // a matching pair at every moment, even after a crash.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package renew

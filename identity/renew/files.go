@@ -23,7 +23,7 @@ type Files struct{ Cert, Key string }
 type Sign func(csr []byte) (chainPEM []byte, err error)
 
 // ErrBusy means that another process is replacing the same files.
-var ErrBusy = errors.New("another process is replacing a key in this folder; try again")
+var ErrBusy = errors.New("another process is replacing a key in this directory; try again")
 
 var errWrongKey = errors.New("the issuer did not return a certificate for the new key; try again, and report a bug " +
 	"if it fails again")

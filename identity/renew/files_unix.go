@@ -17,7 +17,7 @@ func (f Files) CheckWritable() error {
 	for _, file := range []string{f.Cert, f.Key} {
 		dir := filepath.Dir(identity.ResolveLinks(file))
 		if err := syscall.Access(dir, write); err != nil {
-			return fmt.Errorf("the folder %s must be writable: %w", dir, err)
+			return fmt.Errorf("the directory %s must be writable: %w", dir, err)
 		}
 	}
 	return nil

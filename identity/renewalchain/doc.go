@@ -8,5 +8,5 @@
 //
 // Any other serial number is a renewal chain by itself.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package renewalchain

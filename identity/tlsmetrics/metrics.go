@@ -25,15 +25,17 @@ func New(r prometheus.Registerer) identity.Metrics {
 	auto := promauto.With(r)
 	m := &metrics{
 		refusals: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_tls_refused_total",
-			Help: "Handshakes and certificates refused, by listener and reason."}, []string{"listener", "reason"}),
+			Help: "Refused handshakes and certificates, with reasons such as untrusted, expired or " +
+				"revoked."}, []string{"listener", "reason"}),
 		reloads: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_tls_reloads_total",
-			Help: "Reloads of certificate files, by result."}, []string{"result"}),
+			Help: "Certificate file reloads: ok or failed. After a failure, the previous content stays in " +
+				"use."}, []string{"result"}),
 		notAfter: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_certificate_expiry_seconds",
-			Help: "When the node's certificate ends, as unix time."}),
+			Help: "Unix time at which the node's certificate expires."}),
 		lifetime: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_certificate_lifetime_seconds",
-			Help: "For how long the node's certificate was issued."}),
+			Help: "Total validity period of the node's certificate."}),
 		listsEnd: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_tls_crl_expiry_seconds",
-			Help: "The earliest next update of the revocation lists in use, as Unix time; +Inf if there is none."}),
+			Help: "Unix time of the earliest next update among the CRLs in use, or +Inf without a CRL."}),
 	}
 
 	// Create every series at 0, so that Prometheus sees its first event as an increase.
@@ -48,7 +50,7 @@ func New(r prometheus.Registerer) identity.Metrics {
 	// A list expires without any event, so this gauge is computed at each scrape.
 	m.lists.Store(new([]time.Time))
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_tls_expired_crls",
-		Help: "Revocation lists in use that are past their next update."}, m.expiredLists)
+		Help: "CRLs in use that are past their next update."}, m.expiredLists)
 	return m
 }
 

@@ -5,5 +5,5 @@
 // It uses the first X.509-SVID and the bundle of its trust domain, and follows their rotation. It ignores federated
 // bundles. Package client does not import it, so that only programs that use it depend on grpc-go.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package workload

@@ -12,7 +12,7 @@ const width = 32
 // Tree is a copy-on-write ordered map: its copies share their nodes. The zero value is empty.
 //
 // Call Freeze before you copy it. The next change then copies the nodes on its path, and the other tree keeps the old
-// ones. Nodes are split when they are full and removed when they are empty, but never merged. docs/internals/state.md
+// ones. Nodes are split when they are full and removed when they are empty, but never merged. docs/internals/design.md
 // says why this is not a library.
 type Tree[K cmp.Ordered, V any] struct {
 	root       *node[K, V]

@@ -1,7 +1,7 @@
 // Package publicroots has the CAs by which a node verifies servers on the internet, such as a bucket's or an OIDC
 // issuer's. They have no part in the connections of clients and nodes.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package publicroots
 
 import (

@@ -13,7 +13,7 @@ import (
 
 // ErrLink means that a path has a link which root does not follow.
 var ErrLink = errors.New("as root, waxwing does not follow a symlink that another user controls; remove it, or let " +
-	"only root own it and write to the folders above it, or run the command as that user")
+	"only root own it and write to the directories above it, or run the command as that user")
 
 // Open is like os.Open.
 func Open(name string) (*os.File, error) { return OpenFile(name, os.O_RDONLY, 0) }

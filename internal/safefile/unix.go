@@ -198,7 +198,7 @@ func partsOf(path string) []string {
 	return append([]string{start}, strings.FieldsFunc(path, func(r rune) bool { return r == '/' })...)
 }
 
-var errPipe = errors.New("it is a named pipe in a folder that another user controls; remove it")
+var errPipe = errors.New("it is a named pipe in a directory that another user controls; remove it")
 
 // open opens the last part of a path.
 func (w *walk) open(last string, flags int, mode fs.FileMode) (int, error) {

@@ -32,6 +32,6 @@
 // Compaction removes records but no offsets (Remover). The header then has one more field, which lists the removed
 // offsets (Runs). A plain blob lacks these records; a compressed one still has them, and Batch.Unpack leaves them out.
 //
-// This package is not part of the promised API, and may change in any release, except for the types and constants
+// This package is not part of the stable API, and may change in any release, except for the types and constants
 // that client and waxwingtest expose.
 package batch

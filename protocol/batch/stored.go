@@ -27,7 +27,7 @@ const (
 var (
 	ErrShort   = errors.New("bytes end inside a stored batch")
 	ErrVersion = format.ErrNewer
-	ErrCorrupt = errors.New("stored batch is damaged")
+	ErrCorrupt = errors.New("stored batch is corrupt")
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

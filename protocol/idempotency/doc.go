@@ -3,5 +3,5 @@
 //
 // It remembers nothing: package state keeps the keys.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package idempotency

@@ -5,5 +5,5 @@
 // Record and Fields are for documents that package json writes. Encoder writes the same bytes without reflection, for
 // streams. Decoder reads what publishers send. The package checks no limits of the broker.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package recordjson

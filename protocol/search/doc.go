@@ -4,5 +4,5 @@
 // A key, header or text matches both as it is stored and as Waxwing displays it, so that displayed values can be
 // pasted. The package reads no records itself.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package search

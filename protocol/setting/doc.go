@@ -4,5 +4,5 @@
 //
 // The state machine uses the tables, so a row never changes once it is released: replicas must agree on results.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package setting

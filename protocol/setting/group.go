@@ -17,23 +17,27 @@ const DelayMax = 365 * 24 * time.Hour
 // Group has the settings of a consumer group.
 var Group = newTable("group", checkGroup,
 	Setting{Number: 1, Name: "topics", Type: Patterns, Since: 1,
-		Doc: "The names or patterns of its topics. The group keeps its positions when they change."},
+		Doc: "The names or patterns of the group's topics. The group keeps its positions when they change."},
 	Setting{Number: 2, Name: "ack_wait", Type: Duration, Default: protocol.DefaultAckWait.String(), Max: uint64(DelayMax),
-		Since: 1, Doc: "A record is delivered again unless its member settles it or extends its lease in this time."},
+		Since: 1,
+		Doc: "The lease duration (visibility timeout). A record is redelivered unless it is settled or extended within " +
+			"this time."},
 	Setting{Number: 3, Name: "max_deliver", Type: Number, Limit: true, Since: 1,
-		Doc: "A record is dead after this many deliveries."},
+		Doc: "The number of deliveries after which a record is dead."},
 	Setting{Number: 4, Name: "backoff", Type: Durations, Max: uint64(DelayMax), Since: 1,
-		Doc: "Delays before a failed record returns; the last one repeats. Without any: 1s, 5s, 30s, 1m after a nack."},
+		Doc: "The retry delays; the last one repeats, and 0s retries immediately. The default is 1s, 5s, 30s, 1m after a " +
+			"nack."},
 	Setting{Number: 5, Name: "max_in_flight", Type: Number, Limit: true, Since: 1,
-		Doc: "The most unacknowledged records that all members together may hold."},
+		Doc: "The maximum number of unacknowledged records that all members hold together."},
 	Setting{Number: 6, Name: "order", Type: Choice, Choices: []string{"none", "key"}, Default: "none", Fixed: true,
-		Since: 1, Doc: "With key, records of one key are delivered one at a time and in order."},
+		Since: 1,
+		Doc:   "With key, records with the same key are delivered one at a time, in order."},
 	Setting{Number: 7, Name: "dead_letter", Type: Text, Since: 1,
-		Doc: "The topic for copies of dead records. Without one, they are parked."},
+		Doc: "The dead-letter topic, which receives copies of dead records. Without one, they are parked."},
 	Setting{Number: 8, Name: "filter_headers", Type: Headers, Fixed: true, Since: 1,
-		Doc: "Deliver only records with all these headers."},
+		Doc: "Deliver only records that have all these headers."},
 	Setting{Number: 9, Name: "ranks", Type: Patterns, Since: 3,
-		Doc: "Topics or patterns whose records are delivered first, the most urgent first. Other topics come last."},
+		Doc: "Priorities: topics or patterns to deliver first, the most urgent first. Other topics come last."},
 )
 
 // checkGroup checks the rules that involve several values of a group's settings.

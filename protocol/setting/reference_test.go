@@ -3,37 +3,24 @@ package setting_test
 import (
 	"flag"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
 	"github.com/waxwing-mq/waxwing/protocol/setting"
+	"github.com/waxwing-mq/waxwing/test/harness/golden"
 )
 
-var update = flag.Bool("update", false, "rewrite the tables of docs/reference/settings.md")
+var update = flag.Bool("update", false, "rewrite docs/reference/settings.md")
 
-// TestReferenceIsCurrent compares the page of settings, below its marker, with the two tables.
+// TestReferenceIsCurrent generates the settings reference from the two tables.
 func TestReferenceIsCurrent(t *testing.T) {
-	const (
-		page    = "../../docs/reference/settings.md"
-		command = "go test ./protocol/setting -update"
-		marker  = "<!-- The rest is generated: " + command + " -->\n"
-	)
+	const introduction = "These are the settings of topics and consumer groups. `max_age` is `--max-age` in the\n" +
+		"[CLI](commands.md), `MaxAge` in Go and `maxAge` in TypeScript.\n"
 
-	text, err := os.ReadFile(page)
-	introduction, got, found := strings.Cut(string(text), marker)
-	if !found {
-		t.Fatalf("%s lacks the line %q (%v)", page, marker, err)
-	}
-
-	want := referenceTable(t, "Topics", setting.Topic.Rows) + referenceTable(t, "Groups", setting.Group.Rows)
-	if *update {
-		if err := os.WriteFile(page, []byte(introduction+marker+want), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	} else if got != want {
-		t.Errorf("%s is out of date; run: %s", page, command)
-	}
+	page := golden.Page{Path: "docs/reference/settings.md", Title: "Topic and group settings",
+		Command: "go test ./protocol/setting -run TestReference -update"}
+	tables := referenceTable(t, "Topics", setting.Topic.Rows) + referenceTable(t, "Groups", setting.Group.Rows)
+	page.Check(t, introduction+tables, *update)
 }
 
 var typeNames = map[setting.Type]string{
@@ -44,7 +31,7 @@ var typeNames = map[setting.Type]string{
 
 func referenceTable(t *testing.T, heading string, rows []setting.Setting) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "\n## %s\n\n| setting | type | default | meaning |\n|---|---|---|---|\n", heading)
+	fmt.Fprintf(&b, "\n## %s\n\n| Setting | Type | Default | Description |\n|---|---|---|---|\n", heading)
 
 	for _, s := range rows {
 		kind := typeNames[s.Type]
@@ -57,10 +44,13 @@ func referenceTable(t *testing.T, heading string, rows []setting.Setting) string
 
 		meaning := s.Doc
 		if s.With != "" {
-			meaning += " Needs `" + s.With + "`."
+			meaning += " Requires `" + s.With + "`."
 		}
 		if s.Fixed {
-			meaning += " It cannot change."
+			meaning += " It cannot be changed."
+		}
+		if s.Kafka != "" {
+			meaning += " Kafka config: `" + s.Kafka + "`."
 		}
 
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", s.Name, kind, shownDefault(&s), meaning)

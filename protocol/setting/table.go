@@ -27,7 +27,7 @@ type Setting struct {
 
 	Since format.ClusterVersion // the cluster version that added the setting; in older ones it is zero
 	Kafka string                // its name among the configs of a Kafka topic; empty if it has none
-	Doc   string                // its description in the OpenAPI document
+	Doc   string                // its description in the manual and the OpenAPI document
 
 	field int // the index of its field in the spec
 }

@@ -8,5 +8,5 @@
 // A snapshot is neither signed nor encrypted. Anyone who can write the file can also correct its checksums. Package
 // archive has an envelope that does both.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package snapshot

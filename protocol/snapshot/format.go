@@ -64,7 +64,7 @@ const ChunkBytesMax = 64 << 20
 var (
 	ErrNotSnapshot = errors.New("this is not a Waxwing snapshot")
 	ErrNewer       = format.ErrNewer
-	ErrCorrupt     = errors.New("the snapshot is damaged or cut short; use another copy")
+	ErrCorrupt     = errors.New("the snapshot is corrupt or truncated; use another copy")
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

@@ -4,5 +4,5 @@
 // their cost is checked before they are parsed, and again before they are compiled. The package knows nothing of
 // rights.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package topicregex

@@ -92,7 +92,7 @@ func Open(address string) (Bucket, error) {
 		return b, nil
 	}
 
-	return nil, errors.New("the bucket's URL must be s3://BUCKET/PREFIX, or file:///FOLDER with three slashes")
+	return nil, errors.New("the bucket's URL must be s3://BUCKET/PREFIX, or file:///DIRECTORY with three slashes")
 }
 
 // Stat describes one object. It returns ErrNotFound if the object is missing.

@@ -91,9 +91,9 @@ func noAmazon(t *testing.T) {
 func TestBadURLsAreRefusedAndNotQuoted(t *testing.T) {
 	noAmazon(t)
 	for url, want := range map[string]string{
-		"/HIDDEN":                                  "file:///FOLDER",
+		"/HIDDEN":                                  "file:///DIRECTORY",
 		"file://HIDDEN/x":                          "three slashes",
-		"file:///x?HIDDEN=1":                       "file:///FOLDER",
+		"file:///x?HIDDEN=1":                       "file:///DIRECTORY",
 		"https://HIDDEN/x":                         "s3://BUCKET",
 		"s3://key:HIDDEN@bucket/x":                 "must not hold credentials",
 		"s3://key:HIDDEN/more@bucket/x":            "s3://BUCKET",

@@ -4,5 +4,5 @@
 // contain: it neither encrypts them nor proves who wrote them. It starts no goroutines except those of net/http, which
 // end with their idle connections. So it cannot interrupt a system call that hangs on a network file system.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package bucket

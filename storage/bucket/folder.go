@@ -43,7 +43,7 @@ func (f *folder) Put(ctx context.Context, name string, body io.Reader) (err erro
 	// loaded before the Stat; otherwise a concurrent first Put could create the root and set the flag in between.
 	used := f.used.Load()
 	if _, err := os.Stat(f.root); used && errors.Is(err, fs.ErrNotExist) {
-		return errors.New("the bucket's folder has vanished; mount it again, or create it if its objects are lost")
+		return errors.New("the bucket's directory has vanished; mount it again, or create it if its objects are lost")
 	}
 
 	dir := filepath.Dir(f.path(name))

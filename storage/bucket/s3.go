@@ -53,7 +53,7 @@ func (s *s3) explain(err error) error {
 type storeError struct{ minio.ErrorResponse }
 
 func (e *storeError) Error() string {
-	return fmt.Sprintf("the store answers %d %.60s: %.300q", e.StatusCode, e.Code, e.Message)
+	return fmt.Sprintf("the store responded with %d %.60s: %.300q", e.StatusCode, e.Code, e.Message)
 }
 
 // Put uploads an object below partBytes in one request, and any other as a multipart upload.

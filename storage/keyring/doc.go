@@ -7,5 +7,5 @@
 //
 // A nil Ring has no keys, and a nil Cipher leaves data as it is. All methods can be called concurrently.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package keyring

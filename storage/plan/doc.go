@@ -6,5 +6,5 @@
 // Every function is pure and works on numbers only. The packages storage and cluster carry out the decisions, and
 // test/sim tests the same functions with thousands of simulated crashes.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package plan

@@ -6,7 +6,7 @@ const LogWindow = 1024
 
 // KeepLog returns the first raft entry to keep after sealing a segment with the entries from..point. The segment's
 // entries and the one before them stay, so that it can be rebuilt. So do window entries below point, and point itself,
-// because raft compares with it (docs/internals/catchup.md, rule 4).
+// because raft compares with it (docs/internals/storage.md, rule 4).
 func KeepLog(from, point, window uint64) uint64 {
 	keep := max(from, 1) - 1
 	if point < keep+window {

@@ -2,5 +2,5 @@
 //
 // It has only the rules that golangci-lint cannot express. Dependency owners and forbidden calls are in .golangci.yml.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package architecture

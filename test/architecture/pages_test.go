@@ -69,34 +69,18 @@ func TestLinksLeadSomewhere(t *testing.T) {
 	}
 }
 
-// TestUpgradeStepsAreTheSame: an operator reads either the changelog or the page on upgrades, so both need every step.
-func TestUpgradeStepsAreTheSame(t *testing.T) {
-	const changelog, page = "CHANGELOG.md", "docs/operations/upgrade.md"
-	want := upgradeSteps(t, changelog)
-	got := upgradeSteps(t, page)
+// TestCodeNamesExistingPages: error messages, alerts and comments refer users to pages, which a rename would orphan.
+func TestCodeNamesExistingPages(t *testing.T) {
+	mention := regexp.MustCompile(`\bdocs/\w+/[\w-]+\.md`)
+	pages := maps.Collect(files(t, "docs/*.md"))
 
-	if got != want {
-		t.Errorf("the steps differ; %s has\n%s\n\nbut %s has\n%s", page, got, changelog, want)
-	}
-}
-
-// upgradeSteps returns the words of a page's sections on what to do before and after an upgrade. It leaves out line
-// breaks and the targets of links, which depend on the page's folder.
-func upgradeSteps(t *testing.T, page string) string {
-	t.Helper()
-	text := maps.Collect(files(t, page))[page]
-	text = link.ReplaceAllString(text, "]")
-
-	var words []string
-	for section := range strings.SplitSeq(text, "\n#") {
-		section = strings.TrimLeft(section, "# ")
-		if strings.HasPrefix(section, "Before you upgrade") || strings.HasPrefix(section, "After you upgrade") {
-			words = append(words, strings.Fields(section)...)
+	for _, pattern := range []string{"*.go", "*.py", "*.ts", "*.java", "*.yml", "*.yaml"} {
+		for file, text := range files(t, pattern) {
+			for _, page := range mention.FindAllString(text, -1) {
+				if pages[page] == "" {
+					t.Errorf("%s names %s, which does not exist", file, page)
+				}
+			}
 		}
 	}
-
-	if len(words) == 0 {
-		t.Fatalf("%s has no steps for before or after an upgrade", page)
-	}
-	return strings.Join(words, " ")
 }

@@ -10,7 +10,7 @@ import (
 )
 
 // unstable is the sentence in the comment of each package that can be imported, but is not promised.
-const unstable = "This package is not part of the promised API, and may change in any release"
+const unstable = "This package is not part of the stable API, and may change in any release"
 
 func TestPackagesSayWhetherTheyArePromised(t *testing.T) {
 	comments := map[string]string{}

@@ -10,5 +10,5 @@
 // defaults. Its last argument, which is optional, is the timeout of calls in milliseconds. At the end of its input it
 // closes the client, and must then exit by itself.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package clients

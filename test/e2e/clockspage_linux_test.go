@@ -63,7 +63,7 @@ func (s *clockSite) oneIsAhead() {
 	s.admin.await("waxwing cert renew")
 	s.publishAt(s.hosts...)
 
-	s.follow("docs/runbooks/clocks.md", "Find it")
+	s.follow("docs/runbooks/clocks.md", "Diagnose clock skew")
 	s.repair()
 }
 
@@ -112,7 +112,7 @@ func (s *clockSite) allBootAhead() {
 
 	s.repair()
 	s.awaitCertificate(0, before[0], true)
-	s.follow("docs/runbooks/clocks.md", "Renew what was signed meanwhile")
+	s.follow("docs/runbooks/clocks.md", "Renew future-dated certificates")
 }
 
 // allFollowIntoTheFuture makes log time jump by more than the topic keeps its records.
@@ -190,7 +190,7 @@ func (s *clockSite) bootAt(ahead time.Duration, hosts ...*machine) {
 func (s *clockSite) repair() {
 	s.t.Helper()
 	s.set(0, s.all...)
-	s.follow("docs/runbooks/clocks.md", "Set it", "chronyc makestep", "true")
+	s.follow("docs/runbooks/clocks.md", "Correct the clock", "chronyc makestep", "true")
 	s.publishAt(s.hosts...)
 }
 

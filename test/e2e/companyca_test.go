@@ -21,28 +21,27 @@ func withCompanyCA(t *testing.T, node, more string) *pageCommands {
 	return w
 }
 
-// TestReadmeCompanyCA follows docs/guides/getting-started.md with a company's root and intermediate.
-func TestReadmeCompanyCA(t *testing.T) {
+// TestCompanyCAPublishers checks that a record carries the identity that the rules of docs/operations/certificates.md
+// give its publisher.
+func TestCompanyCAPublishers(t *testing.T) {
 	suite.Need(t, suite.Full)
 	for name, c := range map[string]struct{ file, identity string }{
 		"DNS names only":   {"orders", "dns:orders.services.example.com"},
 		"common name only": {"billing", "cn:billing"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := withCompanyCA(t, "node-1", `mkdir node-1 orders; mv node-1.* node-1
-				for end in crt key; do mv `+c.file+`.$end orders/orders.$end; done
-				cp root.crt node-1/roots.crt; cp root.crt orders/roots.crt`)
-			w.write("waxwing.yaml", blockWith(t, gettingStarted, "trust_domain:").text+
-				blockWith(t, gettingStarted, "rules:").text)
-			w.write("policy.yaml", strings.ReplaceAll(blockWith(t, gettingStarted, "bindings:").text,
-				"spiffe://example.org/client/orders", c.identity))
-			var out string
-			for _, line := range blockWith(t, gettingStarted, "waxwing serve").script() {
-				out = w.readmeStep(line)
-			}
+			w := withCompanyCA(t, "n1", "")
+			w.write("waxwing.yaml", w.filled(blockWith(t, "docs/operations/certificates.md", "trust_domain:").text))
+			w.write("policy.yaml", "auto_create: [{topics: orders}]\nbindings: [{identity: '"+c.identity+
+				"', allow: [{verbs: [publish, subscribe], topics: [orders]}, {verbs: [admin]}]}]\n")
+			w.step("waxwing config check waxwing.yaml")
+			w.serve()
 
+			files := " --cert " + c.file + ".crt --key " + c.file + ".key --ca root.crt"
+			w.step("waxwing pub orders hello" + files)
+			out := w.step("waxwing sub orders --from earliest --stop-at-end" + files)
 			if !strings.Contains(out, "hello") || !strings.Contains(out, c.identity) {
-				t.Errorf("the last command does not show the message of %s: %s", c.identity, out)
+				t.Errorf("sub does not show the record of %s: %s", c.identity, out)
 			}
 		})
 	}

@@ -191,7 +191,7 @@ func (p *brokerProcess) checkEnd(process *launch.Process, first injectedFault, j
 	codes := []int{cmdtest.ExitStorage, cmdtest.ExitStuck, cmdtest.ExitUnreadable}
 
 	// The node's start counter is in each folder, but counts as part of the data folder.
-	ofCounter := strings.Contains(first.line, "START") || strings.Contains(process.Log(), "waxwing: data folder: sync ")
+	ofCounter := strings.Contains(first.line, "START") || strings.Contains(process.Log(), "waxwing: data directory: sync ")
 	if !strings.Contains(first.line, p.path("data/storage")) || ofCounter {
 		codes = append(codes, cmdtest.ExitRaftLog)
 	}
@@ -326,12 +326,12 @@ func TestPublishesResumeAfterADiskStall(t *testing.T) {
 	if _, ok := errors.AsType[*client.UnknownOutcomeError](err); !ok {
 		t.Errorf("while the disk hangs: %v; want unknown", err)
 	}
-	book.await(t, "the disk does not answer")
+	book.await(t, "the disk does not respond")
 	release()
 	if _, err := c.Publish(t.Context(), journalTopic, client.Record{}); err != nil {
 		t.Errorf("after the disk answered: %v", err)
 	}
-	book.await(t, "the disk answers again")
+	book.await(t, "the disk is responding again")
 	s.kill()
 
 	s.start("WAXWING_STORAGE_STALL_REJECT=", "WAXWING_STORAGE_STALL_END=") // the defaults

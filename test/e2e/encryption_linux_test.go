@@ -167,7 +167,7 @@ func TestEncryption(t *testing.T) {
 		{"storage", "skip-entry", "--data-dir", dir, "--index", "1"},
 		{"policy", "reset", "--yes", "--data-dir", dir, "--node-id", "n3", "-f", "policy.yaml"}} {
 		words, err := s.program("orders", nil, append(command, "--encryption-key-file", "wrong")...)
-		if err == nil || !strings.Contains(words, "needs the key "+firstID) || strings.Contains(words, "damage") {
+		if err == nil || !strings.Contains(words, "needs the key "+firstID) || strings.Contains(words, "corrupt") {
 			t.Errorf("%v with a wrong key: %v\n%s", command, err, words)
 		}
 		if command[0] == "serve" && exitCodeOf(err) != cmdtest.ExitConfig {

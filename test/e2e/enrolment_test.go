@@ -14,10 +14,10 @@ import (
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
-// TestEnrolmentPage sets up an issuing node by hand, follows docs/operations/enrolment.md, and then makes mistakes.
+// TestEnrolmentPage sets up an issuing node by hand, follows docs/operations/enrollment.md, and then makes mistakes.
 func TestEnrolmentPage(t *testing.T) {
 	suite.Need(t, suite.Full)
-	const page = "docs/operations/enrolment.md"
+	const page = "docs/operations/enrollment.md"
 	w := newPageCommands(t)
 	w.write("waxwing.yaml", `node: {id: n1, data_dir: data}
 trust_domain: example.org

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -13,6 +14,9 @@ import (
 
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
+
+// connectingPage has the program in which the examples of the other guides run.
+const connectingPage = "docs/guides/connecting.md"
 
 // guidesProgram is one program for all Go examples of the guides. Its argument is the text of the example to run.
 const guidesProgram = `package main
@@ -35,7 +39,7 @@ func guidesWithGo(t *testing.T) (pages []string) {
 	files, err := filepath.Glob("../../docs/guides/*.md")
 	for _, file := range files {
 		page := "docs/guides/" + filepath.Base(file)
-		if page == gettingStarted || page == "docs/guides/kafka.md" { // the frame of the examples; other libraries
+		if page == connectingPage || page == "docs/guides/kafka.md" { // the frame of the examples; other libraries
 			continue
 		}
 		if slices.ContainsFunc(blocksOf(t, page), func(b codeBlock) bool { return b.language == "go" }) {
@@ -49,26 +53,24 @@ func guidesWithGo(t *testing.T) (pages []string) {
 	return pages
 }
 
-// TestGuides follows each guide on a new broker: its commands, and its Go examples. CONTRIBUTING.md has the rules for
-// such pages. The libraries for Python and TypeScript have the same test.
+// TestGuides follows each guide on a new broker, after the tutorial and on `waxwing dev`: its commands, and its Go
+// examples. CONTRIBUTING.md has the rules for such pages. The libraries for Python and TypeScript have a similar test.
 func TestGuides(t *testing.T) {
 	suite.Need(t, suite.Full, "the Go compiler")
 	pages := guidesWithGo(t)
 	program := buildExamples(t, pages)
 
 	for _, page := range pages {
-		t.Run(filepath.Base(page), func(t *testing.T) {
-			w := newPageCommands(t)
-			w.broker, _ = w.dev()
-			w.followGuide(page, program)
-		})
+		for name, start := range guideStarts {
+			t.Run(filepath.Base(page)+"/"+name, func(t *testing.T) { start(t).followGuide(page, program) })
+		}
 	}
 }
 
-// buildExamples puts each example into the frame that the page "Getting started" shows, and compiles them together.
+// buildExamples puts each example into the frame that connectingPage shows, and compiles them together.
 func buildExamples(t *testing.T, pages []string) (program string) {
 	const placeholder = "return nil // your code"
-	frame := blockWith(t, gettingStarted, placeholder).text
+	frame := blockWith(t, connectingPage, placeholder).text
 
 	var examples strings.Builder
 	for _, page := range pages {
@@ -91,6 +93,7 @@ func buildExamples(t *testing.T, pages []string) (program string) {
 
 func (c *pageCommands) followGuide(page, program string) {
 	blocks := blocksOf(c.t, page)
+	me := regexp.MustCompile(`spiffe://\S+`).FindString(c.step("waxwing whoami"))
 	var checks []func()
 
 	for i, block := range blocks {
@@ -108,7 +111,7 @@ func (c *pageCommands) followGuide(page, program string) {
 		if distance < 0 {
 			c.t.Fatalf("no block of text shows the output of\n%s", block.text)
 		}
-		want := blocks[i+distance].text
+		want := strings.ReplaceAll(blocks[i+distance].text, tutorialAdmin, me)
 
 		example := c.command(program, block.text)
 		if strings.Contains(block.text, ".Consume(") || strings.Contains(block.text, ".Respond(") {

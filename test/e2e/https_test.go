@@ -308,7 +308,8 @@ func TestPubDoesNotResolve(t *testing.T) {
 	}
 }
 
-// TestMetricsAreDocumented compares docs/operations/metrics.md with the metrics of a broker.
+// TestMetricsAreDocumented compares docs/reference/metrics.md, which is generated from the source, with the metrics
+// that a broker serves. It finds declarations that the generator misreads, and metrics that nothing registers.
 func TestMetricsAreDocumented(t *testing.T) {
 	s := newBrokerProcess(t)
 	s.write("policy.yaml", []byte(observerPolicy))
@@ -320,16 +321,16 @@ func TestMetricsAreDocumented(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	doc, err := os.ReadFile("../../docs/operations/metrics.md")
+	doc, err := os.ReadFile("../../docs/reference/metrics.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 
 	served := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^# TYPE (waxwing_\w+) `).FindAllStringSubmatch(text, -1) {
+	for _, m := range regexp.MustCompile(`(?m)^# TYPE (waxwing_\w+) (\w+)`).FindAllStringSubmatch(text, -1) {
 		served[m[1]] = true
-		if !strings.Contains(string(doc), "`"+m[1]) {
-			t.Errorf("%s is served and not documented", m[1])
+		if !strings.Contains(string(doc), "| `"+m[1]+"` | "+m[2]+" |") {
+			t.Errorf("the %s %s is served and not documented", m[2], m[1])
 		}
 	}
 

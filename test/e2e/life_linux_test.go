@@ -249,7 +249,8 @@ func (l *life) setClocks(ahead time.Duration) {
 // setClocksRight follows the page, with the test in the role of chrony.
 func (l *life) setClocksRight() {
 	l.setClocks(0)
-	l.follow("docs/runbooks/clocks.md", "Set it", append(l.as(1, l.voters[0]), "chronyc makestep", "true")...)
+	l.follow("docs/runbooks/clocks.md", "Correct the clock",
+		append(l.as(1, l.voters[0]), "chronyc makestep", "true")...)
 }
 
 func (l *life) onNodes(script string) {
@@ -268,7 +269,7 @@ func (l *life) restore() {
 
 	first := l.nextHost()
 	l.voters, l.standbys = []*machine{first}, nil
-	write := sectionOf(l.t, nodesPage, "If no cluster answers")
+	write := sectionOf(l.t, nodesPage, "Prepare a host without a running cluster")
 	copyAndChown := sectionOf(l.t, nodesPage, "Add a voter")[1:3]
 	l.setUpHost(first, slices.Concat(write, copyAndChown), slices.Concat(l.as(6, first), l.as(4, first)))
 

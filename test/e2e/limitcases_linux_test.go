@@ -34,21 +34,21 @@ type limitCase struct {
 }
 
 // limitsWithoutState bound one request or a rate, so nothing accumulates. docs/internals/limits.md names their tests.
-var limitsWithoutState = []string{"a record with", "the largest record", "a batch", "records of a batch",
-	"headers of a record", "an atomic publish", "patterns of a subscription", "unanswered requests",
-	"headers in a group's filter", "topics that a member", "regular expression", "changes by an identity",
-	"segments in which", "offsets that one transaction"}
+var limitsWithoutState = []string{"Record size", "Largest record", "Batch size", "Records per batch",
+	"Headers per record", "Atomic publish", "Patterns per subscription", "Outstanding requests",
+	"Header filters", "Named topics", "Regular expression", "Changes",
+	"Wildcard positions", "Committed offsets"}
 
 var limitCases = []limitCase{
 	{"empty", suite.Nightly, nil, func(*limitSite) {}},
-	{"topics-subscriptions", suite.Full, []string{"`topics`", "subscriptions and memberships"},
+	{"topics-subscriptions", suite.Full, []string{"`topics`", "Subscriptions and memberships"},
 		func(s *limitSite) { s.fillSubscriptions(numbered("a.t%d.>")) }},
 	{"topics-wildcards", suite.Nightly, nil, func(s *limitSite) { s.fillSubscriptions(numbered("*.t%d.>")) }},
 	{"topics-patterns", suite.Nightly, nil, func(s *limitSite) {
 		s.fillSubscriptions(func(int) []string { return costlyPatterns() })
 	}},
-	{"partitions-subscriptions", suite.Full, []string{"`partitions`", "partitions of a topic", "partitions of a new",
-		"partitions in an identity's", "memory of subscriptions"}, (*limitSite).fillPartitions},
+	{"partitions-subscriptions", suite.Full, []string{"`partitions`", "Partitions per topic", "Partitions per new",
+		"Subscribed partitions", "Subscription memory"}, (*limitSite).fillPartitions},
 	{"topics-groups", suite.Nightly, []string{"`groups`", "`group_memory`"},
 		func(s *limitSite) { s.fillGroups(s.tenant, "*.t%d.>") }},
 	{"topics-admin-groups", suite.Full, []string{"`groups`"}, func(s *limitSite) { s.fillGroups(s.admin, "a.t%d.>") }},
@@ -60,8 +60,8 @@ var limitCases = []limitCase{
 	{"groups-queue", suite.Nightly, []string{"`groups`"}, (*limitSite).fillQueue},
 	{"groups-positions", suite.Nightly, []string{"`group_bytes`"}, (*limitSite).fillPositions},
 	{"postponed", suite.Full, nil, (*limitSite).fillPostponed},
-	{"parked", suite.Nightly, []string{"parked records"}, func(s *limitSite) { s.fillParked(s.tenant) }},
-	{"parked-admin-group", suite.Full, []string{"a group's state"}, func(s *limitSite) { s.fillParked(s.admin) }},
+	{"parked", suite.Nightly, []string{"Parked records"}, func(s *limitSite) { s.fillParked(s.tenant) }},
+	{"parked-admin-group", suite.Full, []string{"Group state"}, func(s *limitSite) { s.fillParked(s.admin) }},
 	{"scheduled", suite.Nightly, []string{"`scheduled`"}, func(s *limitSite) {
 		s.fillScheduled(s.limit("`scheduled`"), 100, 24*time.Hour)
 	}},
@@ -70,30 +70,30 @@ var limitCases = []limitCase{
 	}},
 	{"scheduled-due", suite.Nightly, nil, (*limitSite).fillDue},
 	{"idempotency-keys", suite.Nightly, []string{"`idempotency_keys`"}, (*limitSite).fillIdempotencyKeys},
-	{"kafka-groups", suite.Full, []string{"memory of Kafka's members", "partitions that such members"},
+	{"kafka-groups", suite.Full, []string{"Kafka member memory", "Partitions per identity"},
 		func(s *limitSite) { s.fillKafkaMembers(limitPart(3000*min(s.gib, 2)), 1) }},
-	{"kafka-members", suite.Nightly, []string{"members of a Kafka group"}, func(s *limitSite) {
-		s.fillKafkaMembers(1, s.limit("members of a Kafka group"))
+	{"kafka-members", suite.Nightly, []string{"Members per Kafka group"}, func(s *limitSite) {
+		s.fillKafkaMembers(1, s.limit("Members per Kafka group"))
 	}},
-	{"kafka-names", suite.Full, []string{"topic names in"}, (*limitSite).fillKafkaNames},
+	{"kafka-names", suite.Full, []string{"Topic names per"}, (*limitSite).fillKafkaNames},
 	{"kafka-unread", suite.Full, nil, (*limitSite).leaveKafkaAnswersUnread},
 	{"kafka-offsets", suite.Nightly, []string{"`group_bytes`"}, (*limitSite).fillKafkaOffsets},
-	{"producers", suite.Nightly, []string{"remembered producers", "producers of one identity"}, func(s *limitSite) {
-		s.fillProducers(s.limit("producers of one identity"), 1)
+	{"producers", suite.Nightly, []string{"Tracked producers", "Producers per identity"}, func(s *limitSite) {
+		s.fillProducers(s.limit("Producers per identity"), 1)
 	}},
-	{"producers-partitions", suite.Full, []string{"pairs of producer", "`kafka_producers`"}, func(s *limitSite) {
+	{"producers-partitions", suite.Full, []string{"Producer-partition pairs", "`kafka_producers`"}, func(s *limitSite) {
 		s.fillProducers(s.limit("`kafka_producers`")/501, 500) // Each producer also counts as a pair.
 	}},
 	{"transactions", suite.Nightly, []string{"`transactions`", "`transaction_bytes`"}, (*limitSite).fillTransactions},
-	{"transactional-ids", suite.Nightly, []string{"idle transactional ids"}, func(s *limitSite) {
-		s.eachKafka(s.limit("idle transactional ids")/2, func(k *kafkatest.Client, i int) error {
+	{"transactional-ids", suite.Nightly, []string{"Idle transactional IDs"}, func(s *limitSite) {
+		s.eachKafka(s.limit("Idle transactional IDs")/2, func(k *kafkatest.Client, i int) error {
 			return errorOf(initLimitProducer(k, new(fmt.Sprint("a.id", i))))
 		})
 	}},
 	{"tokens", suite.Nightly, []string{"`tokens`"}, (*limitSite).fillTokens},
 	{"certificates", suite.Nightly, []string{"`certificates`"}, (*limitSite).fillCertificates},
 	{"revocations", suite.Nightly, []string{"`revocations`"}, (*limitSite).fillRevocations},
-	{"policy", suite.Full, []string{"[the policy]"}, (*limitSite).fillPolicy},
+	{"policy", suite.Full, []string{"[Policy size]"}, (*limitSite).fillPolicy},
 	{"connections", suite.Nightly, []string{"`connections`"}, func(s *limitSite) {
 		for range s.limit("`connections`") - 1 {
 			s.Dial(s.t, s.ClientOptions("tenant", (s.leader+1)%len(s.IDs)))
@@ -158,7 +158,7 @@ func (s *limitSite) removeCostlyGroups() {
 
 // fillQueue attaches all groups to a protected queue, and gives them one dead-letter topic.
 func (s *limitSite) fillQueue() {
-	partitions := uint32(s.limit("partitions of a topic"))
+	partitions := uint32(s.limit("Partitions per topic"))
 	queue := client.TopicSpec{Queue: true, Protected: true, Partitions: partitions}
 	s.must(errorOf(s.tenant.Topics().Create(s.ctx, "a.queue", queue)))
 	s.must(errorOf(s.tenant.Topics().Create(s.ctx, "a.letters", client.TopicSpec{Partitions: partitions})))
@@ -199,7 +199,7 @@ func (s *limitSite) eachNative(name string, n int, do func(c *client.Client, i i
 
 // openStreams opens n subscriptions or memberships of the tenant, on as few connections as the limit allows.
 func (s *limitSite) openStreams(n int, open func(c *client.Client, i int) error) {
-	clients := make([]*client.Client, n/s.limit("subscriptions and memberships")+1)
+	clients := make([]*client.Client, n/s.limit("Subscriptions and memberships")+1)
 	for i := range clients {
 		clients[i] = s.connect("tenant")
 	}
@@ -216,21 +216,21 @@ func numbered(pattern string) func(i int) []string {
 
 func (s *limitSite) fillSubscriptions(patterns func(i int) []string) {
 	s.createLongTopics(s.limit("`topics`"))
-	s.openStreams(s.fitting("memory of subscriptions", 8<<10+300), func(c *client.Client, i int) error {
+	s.openStreams(s.fitting("Subscription memory", 8<<10+300), func(c *client.Client, i int) error {
 		return errorOf(c.Subscribe(s.ctx, client.SubscribeOptions{Topics: patterns(i)}))
 	})
 }
 
 func (s *limitSite) fillPartitions() {
-	partitions := s.limit("partitions of a topic")
+	partitions := s.limit("Partitions per topic")
 	s.createTopics(s.limit("`partitions`")/partitions, partitions)
 
 	var topics []string
-	for i := range s.limit("partitions of a new") / partitions {
+	for i := range s.limit("Partitions per new") / partitions {
 		topics = append(topics, tenantTopic(i))
 	}
 
-	positions := min(s.limit("partitions in an identity's"), s.fitting("memory of subscriptions", 300))
+	positions := min(s.limit("Subscribed partitions"), s.fitting("Subscription memory", 300))
 	s.openStreams(positions/partitions/len(topics), func(c *client.Client, _ int) error {
 		return errorOf(c.Subscribe(s.ctx, client.SubscribeOptions{Topics: topics}))
 	})
@@ -282,8 +282,8 @@ func (s *limitSite) fillPostponed() {
 // fillParked rejects jobs with long reasons until the group is full.
 func (s *limitSite) fillParked(creator *client.Client) {
 	const reasonBytes = 500
-	jobs := s.limit("a group's state") / reasonBytes
-	member := s.openJobs(creator, jobs, jobs/s.limit("parked records")+1)
+	jobs := s.limit("Group state") / reasonBytes
+	member := s.openJobs(creator, jobs, jobs/s.limit("Parked records")+1)
 
 	notFull, full := context.WithCancel(s.ctx)
 	defer full()
@@ -410,7 +410,7 @@ func (s *limitSite) fillPolicy() {
 
 	bindings := []byte("\nbindings:\n")
 	const forSteps = 512
-	size := s.limit("[the policy]") - len(old.Document) - forSteps
+	size := s.limit("[Policy size]") - len(old.Document) - forSteps
 	for i := 0; len(bindings) < size; i++ {
 		bindings = fmt.Appendf(bindings, "  - {identity: %s, allow: [{verbs: [observe]}]}\n", numberedIdentity("app", i))
 	}
@@ -479,7 +479,7 @@ func (s *limitSite) fillKafkaMembers(groups, membersEach int) {
 		return err
 	})
 
-	s.createTopics(3, s.limit("partitions of a topic"))
+	s.createTopics(3, s.limit("Partitions per topic"))
 
 	// The members send heartbeats until the leader restarts. A limit may refuse them, so errors do not count.
 	k := s.dialKafka()
@@ -501,8 +501,8 @@ func (s *limitSite) fillKafkaMembers(groups, membersEach int) {
 // work while many requests look at these names. The members then leave, and join again.
 func (s *limitSite) fillKafkaNames() {
 	const nameBytes = 50
-	perMember := s.limit("topic names in")
-	identityBytes := min(s.limit("memory of Kafka's members")/2, limitPart(32<<20))
+	perMember := s.limit("Topic names per")
+	identityBytes := min(s.limit("Kafka member memory")/2, limitPart(32<<20))
 	groups := identityBytes / nameBytes / perMember
 
 	// The order is descending, so that each name displaces another one among the first.

@@ -41,7 +41,7 @@ func documentedLimits(t testing.TB) map[string][]string {
 	rows := map[string][]string{}
 	for line := range strings.Lines(string(page)) {
 		cells := strings.Split(strings.Trim(line, "| \n"), " | ")
-		if strings.HasPrefix(line, "| ") && cells[0] != "what" && cells[0] != "limit" {
+		if strings.HasPrefix(line, "| ") && cells[0] != "Resource" {
 			rows[cells[0]] = cells[1:]
 		}
 	}
@@ -94,8 +94,8 @@ func TestFullLimitsSpareTheNeighbour(t *testing.T) {
 	}
 }
 
-// BenchmarkFullLimits prints the tables of BENCHMARKS.md: the CPU time that three nodes need for each step beside a
-// full limit, as a multiple of that in an empty cluster. Run it with -benchtime 1x, and always select the case "empty".
+// BenchmarkFullLimits prints tables of the CPU time that three nodes need for each step beside a full limit, as a
+// multiple of that in an empty cluster. Run it with -benchtime 1x, and always select the case "empty".
 func BenchmarkFullLimits(b *testing.B) {
 	for _, gib := range []int{1, 8} {
 		var empty []time.Duration

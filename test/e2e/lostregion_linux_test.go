@@ -11,9 +11,10 @@ import (
 
 const createTieredEvents = "waxwing topic create events --tiered --local-age 1s"
 
-// TestLostRegionPage follows docs/runbooks/lost-region.md, with a replica of the bucket that lacks two offloads.
+const recoveryPage = "docs/runbooks/disaster-recovery.md"
+
+// TestLostRegionPage follows the runbook for region loss, with a replica of the bucket that lacks two offloads.
 func TestLostRegionPage(t *testing.T) {
-	const page = "docs/runbooks/lost-region.md"
 	const replica = "/run/share/replica"
 	s := startForRunbook(t, 4)
 	s.addStandbyN4()
@@ -30,14 +31,14 @@ func TestLostRegionPage(t *testing.T) {
 	}
 	s.admin.sh("rm -r " + bucketDir)
 	s.hosts[3].sh("sed -i s," + bucketDir + "," + replica + ", /etc/waxwing/waxwing.yaml")
-	s.follow(page, "Fail over")
+	s.follow(recoveryPage, "Fail over to the mirror")
 
 	s.status("the loss", func(c *admin.ClusterInfo) bool { return c.Tier() != nil && len(c.Tier().Losses) > 0 })
 	s.find(`cannot be read: events --partition 0 --offsets 3000-3999 \(tier/`,
-		s.follow(page, "See what the replica lacks")[0])
+		s.follow(recoveryPage, "Find missing tiered records")[0])
 
 	s.offload(7)
-	read := s.follow(page, "Give up what will not come")[1]
+	read := s.follow(recoveryPage, "Give up lost tiered records")[1]
 	s.find("offsets 3000 to 3999", read)
 	if records := strings.Count(read, "client/admin"); records != 3007 {
 		t.Errorf("a reader gets %d records, want 3007", records)

@@ -35,10 +35,10 @@ import (
 // smallestMemory reads the least memory of a node from the sizing table.
 func smallestMemory(t *testing.T) int {
 	t.Helper()
-	page, err := os.ReadFile("../../docs/operations/operations.md")
-	m := regexp.MustCompile(`(?m)^\| memory \| at least (\d+) MiB`).FindSubmatch(page)
+	page, err := os.ReadFile("../../docs/operations/sizing.md")
+	m := regexp.MustCompile(`(?m)^\| Memory \| At least (\d+) MiB`).FindSubmatch(page)
 	if m == nil {
-		t.Fatalf("the sizing table has no row \"memory | at least N MiB\": %v", err)
+		t.Fatalf("the sizing table has no row \"Memory | At least N MiB\": %v", err)
 	}
 	mib, _ := strconv.Atoi(string(m[1]))
 	return mib << 20

@@ -68,8 +68,8 @@ func TestNodesPage(t *testing.T) {
 	s.hosts[1].kill()
 	s.hosts[1].sh("rm -r /etc/waxwing/tls /var/lib/waxwing")
 	s.admin.await("waxwing cluster transfer-leader node-1")
-	s.follow(nodesPage, "Replace a host")
-	s.follow(nodesPage, "Runbook: add, move, replace or remove a node")
+	s.follow(nodesPage, "Replace a node")
+	s.follow(nodesPage, "Inspect the cluster")
 	s.follow(nodesPage, "Remove a node")
 	s.awaitRenewal("far")
 
@@ -92,7 +92,7 @@ func TestNodesPage(t *testing.T) {
 	// A node says at once that nothing will renew its certificate.
 	alone := s.hosts[5]
 	status := "waxwing cluster status -s n6.example.org"
-	s.follow(nodesPage, "If no cluster answers")
+	s.follow(nodesPage, "Prepare a host without a running cluster")
 	start(alone)
 	alone.sh("chmod a-w /etc/waxwing/tls; systemctl reload waxwing")
 	s.admin.await(status + " | grep 'nothing renews.*writable'")

@@ -87,5 +87,5 @@ func TestRootActsAsTheFoldersOwner(t *testing.T) {
 
 	w.step("chown 4711 top/unknown; install -d -o 4711 top/private/data")
 	says("! "+resetPolicy+"/unknown", "first give all of it")
-	says("! waxwing snapshot restore backup"+into+"/private/data", "may not enter")
+	says("! waxwing snapshot restore backup"+into+"/private/data", "cannot access one of its parent directories")
 }

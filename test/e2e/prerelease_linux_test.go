@@ -185,7 +185,7 @@ func (p *prerelease) isRefused() {
 
 func (p *prerelease) wantRefusal(what, out string, code int) {
 	p.t.Helper()
-	if code != cmdtest.ExitNewer || !strings.Contains(out, prereleasePage) || strings.Contains(out, "damaged") {
+	if code != cmdtest.ExitNewer || !strings.Contains(out, prereleasePage) || strings.Contains(out, "corrupt") {
 		p.t.Errorf("%s: exit code %d: %s\nwant %d, and the runbook's name", what, code, out, cmdtest.ExitNewer)
 	}
 }

@@ -181,7 +181,7 @@ var ofTheMachine = []string{"WaxwingDiskSlow", "WaxwingDiskVerySlow", "WaxwingDi
 // unknownHere reports whether a documented metric is rightly absent in a young cluster without an archive.
 func unknownHere(t *testing.T, name string) bool {
 	return regexp.MustCompile(`_archive_|_tier_|_divergent_`).MatchString(name) &&
-		strings.Contains(deployFile(t, "../docs/operations/metrics.md"), "`"+name+"`")
+		strings.Contains(deployFile(t, "../docs/reference/metrics.md"), "`"+name+"`")
 }
 
 // TestPrometheus scrapes a healthy cluster with certificates of an hour. No alert's condition holds, and every query of

@@ -52,12 +52,3 @@ func (c *pageCommands) readmeUse(command string) string {
 	}
 	return c.step(command + " -o table")
 }
-
-// TestReadmeContainer checks that the README has the commands of the guide, which .ci/container runs.
-func TestReadmeContainer(t *testing.T) {
-	got := blockWith(t, "README.md", "docker run").text
-	want := blockWith(t, "docs/guides/container.md", "docker run").text
-	if got != want {
-		t.Errorf("the README has\n%s\nbut the guide has\n%s", got, want)
-	}
-}

@@ -73,7 +73,7 @@ func TestDamagedNodeRepairsItself(t *testing.T) {
 
 	s.readsFrom(node, records)
 	if log := s.Process(node).Log(); strings.Count(log, "segments repaired") != 2 || !strings.Contains(log,
-		"cannot be read and is left out") || !strings.Contains(log, "a segment is damaged") {
+		"cannot be read and is left out") || !strings.Contains(log, "a segment is corrupt") {
 		t.Errorf("the log does not say what happened:\n%s", log)
 	}
 }

@@ -33,8 +33,8 @@ func stolenAdmin(s *runbookSite) {
 	var changes string
 	th := &thief{runbookSite: s, held: []client.Options{alice, backdoor, deeper}, tokens: []string{token}}
 	th.act()
-	steps := slices.Concat(sectionOf(s.t, s.page, "1. Revoke it with all that it has authorised"),
-		sectionOf(s.t, s.page, "2. Put the policy back"), sectionOf(s.t, s.page, "3. Find out what else has happened"))
+	steps := slices.Concat(sectionOf(s.t, s.page, "Step 1, revoke the identity"),
+		sectionOf(s.t, s.page, "Step 2, restore the policy"), sectionOf(s.t, s.page, "Step 3, audit the changes"))
 	s.underLoad(steps, func(line string) string {
 		th.act()
 		line = strings.ReplaceAll(line, "TIME", theft)
@@ -84,7 +84,7 @@ func stolenAdmin(s *runbookSite) {
 // TestAdminGetsBackIn follows the last sections of the runbook for a stolen admin. First a thief locks the admin out.
 // Then the admin's own key is stolen.
 func TestAdminGetsBackIn(t *testing.T) {
-	const page = "docs/runbooks/stolen-admin.md"
+	const page = "docs/runbooks/compromised-admin.md"
 	const asAlice = " --cert alice/tls.crt --key alice/tls.key"
 	s := startForRunbook(t, 3)
 	awaitRevoked := func(flags string) { s.admin.await("waxwing whoami" + flags + " 2>&1 | grep revoked") }
@@ -96,7 +96,7 @@ func TestAdminGetsBackIn(t *testing.T) {
 	s.admin.sh("waxwing revoke add --identity spiffe://example.org/client/admin --keep-descendants" + asAlice)
 	awaitRevoked("")
 
-	s.follow(page, "If the thief has locked you out", "TIME", theft)
+	s.follow(page, "Recover from a lockout", "TIME", theft)
 	awaitRevoked(asAlice)
 	s.admin.sh("waxwing pub orders first")
 
@@ -104,7 +104,7 @@ func TestAdminGetsBackIn(t *testing.T) {
 	s.admin.sh("cp -r cluster/admin loot")
 	s.enrol("backdoor")
 
-	s.follow(page, "If there is no other admin", "TIME", theft)
+	s.follow(page, "Replace the only admin certificate", "TIME", theft)
 	awaitRevoked(" --cert loot/admin.crt --key loot/admin.key")
 	awaitRevoked(" --cert backdoor/tls.crt --key backdoor/tls.key")
 	s.admin.sh("waxwing pub orders second")

@@ -11,7 +11,7 @@ import (
 )
 
 // TestLostMajorityPage loses two nodes that have a record more than the third. It follows the runbook to three voters
-// that issue certificates, and then the runbook for the lost tail.
+// that issue certificates, and then rewinds a consumer group.
 func TestLostMajorityPage(t *testing.T) {
 	s := startForRunbook(t, 5)
 	s.admin.sh("waxwing group create billing --topic orders; waxwing pub orders kept")
@@ -23,7 +23,7 @@ func TestLostMajorityPage(t *testing.T) {
 	s.hosts[2].kill()
 	s.hosts[0].sh("systemctl start waxwing")
 
-	printed := s.follow("docs/runbooks/lost-majority.md", "")
+	printed := s.follow(recoveryPage, "Quorum loss")
 	end := s.find(`orders/0: (\d+)`, printed[2])
 	s.admin.sh("waxwing pub orders new; waxwing cluster fence --gone -y")
 	s.follow("docs/runbooks/nodes.md", "Add a voter")
@@ -37,7 +37,7 @@ func TestLostMajorityPage(t *testing.T) {
 
 	// This is where a reader is that has committed its position in the lost tail.
 	s.admin.sh("waxwing group reset billing --to latest -y")
-	printed = s.follow("docs/runbooks/lost-tail.md", "Readers", "4711", end)
+	printed = s.follow(recoveryPage, "Rewind consumers", "4711", end)
 	s.find(`\bnew$`, printed[0])
 	s.find(`^new$`, s.admin.sh("timeout 120 waxwing sub --group billing -n 1 -o raw"))
 	s.admin.sh("waxwing cert renew")
@@ -77,7 +77,7 @@ func TestBadEntryPage(t *testing.T) {
 // package cluster has the fault that leaves the mark.
 func TestDivergencePage(t *testing.T) {
 	const page = "docs/runbooks/divergence.md"
-	logtest.Expect(t, "another history")
+	logtest.Expect(t, "history has diverged")
 	s := startForRunbook(t, 3)
 	n3 := s.hosts[2]
 	s.admin.sh("waxwing pub orders before")
@@ -90,11 +90,11 @@ func TestDivergencePage(t *testing.T) {
 	}
 
 	s.admin.sh("waxwing pub orders after")
-	s.follow(page, "One node has ended")
+	s.follow(page, "Rebuild a diverged node")
 	s.wantOrders(n3, "before after")
 
 	s.check(os.WriteFile(s.path("copy.yaml"), []byte(blockWith(t, page, "data_dir:").text), 0o600))
-	printed := s.follow(page, "See what only that node had", "# in another terminal", ">>/run/log 2>&1 &")
+	printed := s.follow(page, "Salvage its records", "# in another terminal", ">>/run/log 2>&1 &")
 	s.find(`\bbefore$`, printed[len(printed)-1])
 
 	s.awaitVoters(3)
@@ -114,7 +114,7 @@ func TestArchivePage(t *testing.T) {
 	s.awaitArchive()
 
 	s.follow(backupPage, "Verify the archive", "URL", bucketURL)
-	listed := s.follow(backupPage, "Restore from the archive", "URL", bucketURL)[0]
+	listed := s.follow(backupPage, "Point-in-time recovery", "URL", bucketURL)[0]
 	index := s.find(`(?m)^(\d+)\t.*delete a topic\torders`, listed)
 
 	s.follow(backupPage, "Stop the old cluster")
@@ -139,13 +139,13 @@ func TestDeletedTopicPage(t *testing.T) {
 	s.admin.sh("waxwing pub orders purged; waxwing topic purge orders -y")
 	s.awaitArchive()
 	purge := s.find(`--before (\d+)`, s.admin.sh("! "+restore))
-	s.follow(page, "A copy", "URL", bucketURL+" -y", "INDEX", purge)
+	s.follow(page, "Restore a copy", "URL", bucketURL+" -y", "INDEX", purge)
 	s.find(`^purged$`, s.admin.sh("waxwing topic peek orders-copy -o raw"))
 
 	s.admin.sh(`waxwing group create billing --topic orders; waxwing pub orders first; waxwing sub --group billing -n 1
 		waxwing pub orders second; waxwing topic rm orders -y`)
 	s.awaitArchive()
-	s.follow(page, "Restore it", "URL", bucketURL+" -y")
+	s.follow(page, "Undelete the topic", "URL", bucketURL+" -y")
 	s.wantOrders(s.hosts[2], "first second")
 	s.find(`^second$`, s.admin.sh("timeout 120 waxwing sub --group billing -n 1 -o raw"))
 
@@ -164,7 +164,7 @@ func TestArchiveRunbook(t *testing.T) {
 	s.offload(1)
 	original := s.awaitArchive().ID
 
-	s.follow("docs/runbooks/nodes.md", "If no cluster answers", "n6.", "n4.", "node-6", "node-4")
+	s.follow("docs/runbooks/nodes.md", "Prepare a host without a running cluster", "n6.", "n4.", "node-6", "node-4")
 	s.admin.sh(`cat archive.yaml >>cluster/hosts/n4.example.org/waxwing.yaml
 		scp -r cluster/hosts/n4.example.org/* root@n4.example.org:/etc/waxwing
 		ssh root@n4.example.org chown -R waxwing: /etc/waxwing/tls`)
@@ -178,7 +178,7 @@ func TestArchiveRunbook(t *testing.T) {
 	s.operate("unset WAXWING_SERVER")
 	objects := "find " + bucketDir + " -type f -path '*" + rehearsal + "*'"
 	s.admin.sh(objects + " -exec touch -d '3 days ago' {} +")
-	s.find(`deleted [1-9]\d* objects`, s.follow(page, "Leftover folders", "CLUSTER", rehearsal)[0])
+	s.find(`deleted [1-9]\d* objects`, s.follow(page, "Remove orphaned objects", "CLUSTER", rehearsal)[0])
 	s.find(`^$`, s.admin.sh(objects))
 
 	// If the old leader finds the file first, the new one names the note that the old one has left in the bucket.
@@ -193,7 +193,7 @@ func TestArchiveRunbook(t *testing.T) {
 	s.admin.await("waxwing cluster transfer-leader " + next)
 	s.admin.await("waxwing cluster status 2>&1 | grep 'nothing is deleted'")
 
-	s.follow(page, "A copy of the cluster has run")
+	s.follow(page, "Resume deletions")
 	s.status("no more errors", tierWorks)
 	s.admin.await("waxwing cluster status --check")
 }

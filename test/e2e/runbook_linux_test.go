@@ -67,7 +67,7 @@ func (m *machines) wantOrders(host *machine, want string) {
 // runbooks has, for each runbook about keys, the function that sets the scene, follows it, and checks the result.
 var runbooks = map[string]func(*runbookSite){
 	"change-root":        changeRoot,
-	"stolen-admin":       stolenAdmin,
+	"compromised-admin":  stolenAdmin,
 	"stolen-issuing-key": stolenIssuingKey,
 }
 

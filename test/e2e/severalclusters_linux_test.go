@@ -21,7 +21,7 @@ func TestSeveralClustersPage(t *testing.T) {
 	c := startFirstOfTwo(t)
 	c.follow(severalClustersPage, "Start the second cluster")
 	c.applyFiles()
-	c.follow(severalClustersPage, "Clients")
+	c.follow(severalClustersPage, "Enroll clients")
 
 	c.checkTopicsAreDivided()
 	c.checkWrongCluster()
@@ -97,7 +97,7 @@ func (c twoClusters) applyFiles() {
 		c.check(os.WriteFile(c.path(file), []byte(text), 0o600))
 	}
 
-	c.follow(severalClustersPage, "One policy, and a file for each cluster")
+	c.follow(severalClustersPage, "Apply one policy to both clusters")
 	c.admin.await("waxwing apply --context shop -f config/shop.yaml --prune --dry-run")
 	c.admin.await("waxwing apply --context logs -f config/logs.yaml --prune --dry-run")
 }
@@ -193,7 +193,7 @@ func (c twoClusters) checkDescendants() {
 	c.admin.sh(commandOf("grandchild", "logs") + "policy show")
 
 	for before, after := "", "?"; before != after; {
-		c.follow(severalClustersPage, "After a theft", "TIME", "1h")
+		c.follow(severalClustersPage, "Respond to a compromise", "TIME", "1h")
 		before, after = after, c.admin.sh("cat serials")
 	}
 
@@ -227,8 +227,8 @@ func (c twoClusters) replaceCA() {
 	clusters := []string{"shop", "logs"}
 	c.admin.sh("waxwing cert issue tls --pki cluster/pki -o old")
 
-	c.follow(runbook, "1. Create the new CA")
-	for _, step := range []string{"2. Give it to the nodes", "3. Wait until nobody uses the old CA"} {
+	c.follow(runbook, "Step 1, create the new CA")
+	for _, step := range []string{"Step 2, update the nodes", "Step 3, wait for clients to switch"} {
 		for _, cluster := range clusters {
 			c.operate("export WAXWING_CONTEXT=" + cluster)
 			c.follow(runbook, step)
@@ -239,12 +239,12 @@ func (c twoClusters) replaceCA() {
 		c.admin.sh(commandOf("old", cluster) + "whoami")
 	}
 
-	c.follow(severalClustersPage, "Replace the CA")
+	c.follow(severalClustersPage, "Rotate a shared CA")
 	for _, cluster := range clusters {
 		c.admin.await("waxwing cluster status --check --context " + cluster)
 		c.wantFailure(commandOf("old", cluster)+"whoami", "refused")
 	}
 
 	// Without the copy, one cluster would have kept the old CA.
-	c.wantFailure("waxwing pki retire cluster/pki --context logs", "the folder has no CA")
+	c.wantFailure("waxwing pki retire cluster/pki --context logs", "the directory contains no CA")
 }

@@ -61,7 +61,7 @@ func TestLackOfDescriptorsLosesNothing(t *testing.T) {
 	}
 
 	s.publishUntilEnd(j)
-	if text := s.process().Log(); strings.Contains(text, "damaged") || strings.Contains(text, "goroutine ") {
+	if text := s.process().Log(); strings.Contains(text, "corrupt") || strings.Contains(text, "goroutine ") {
 		t.Errorf("log:\n%s", text)
 	}
 

@@ -182,7 +182,7 @@ func TestCtrlCEndsEveryCommandThatWaits(t *testing.T) {
 		"sub jobs --from earliest":     "jobs/0@0",
 		"sub table --latest-by-key":    "caught up",
 		"sub -g workers --wait 1h":     "jobs/0@0",
-		"reply service":                "answering",
+		"reply service":                "responding",
 	} {
 		t.Run(command, func(t *testing.T) {
 			t.Parallel()
@@ -283,7 +283,7 @@ var execCommands = map[string]func(t *testing.T, s *adminShell, c *client.Client
 	},
 	"reply": func(t *testing.T, s *adminShell, _ *client.Client, name, flags string) (*foreground, func() bool) {
 		f := s.startInTerminal(t, "waxwing reply "+name+" "+flags)
-		f.awaitText("answering")
+		f.awaitText("responding")
 		request := s.prepare(t, "exec waxwing req "+name+" x")
 		clienttest.Check(t, request.Start())
 

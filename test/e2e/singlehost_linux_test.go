@@ -72,14 +72,14 @@ func TestChangeRootWithoutClusterInit(t *testing.T) {
 	s.operate(nodeByHand)
 	host.restartWith("etc")
 
-	s.follow(changeRootPage, "1. Create the new CA", "cluster/pki", "pki")
+	s.follow(changeRootPage, "Step 1, create the new CA", "cluster/pki", "pki")
 
 	s.operate("waxwing pki export pki issuer.pem --passphrase-file etc/tls/passphrase")
 	host.sh("cat pki/roots.crt >>/etc/waxwing/tls/roots.crt; cp issuer.pem /etc/waxwing/tls; systemctl reload waxwing")
 	host.awaitLog("the issuing CA has changed")
 	s.operate("waxwing cert renew")
 
-	s.follow(changeRootPage, "3. Wait until nobody uses the old CA", "cluster/pki", "pki")
-	s.follow(changeRootPage, "4. Retire the old CA", "cluster/pki", "pki")
+	s.follow(changeRootPage, "Step 3, wait for clients to switch", "cluster/pki", "pki")
+	s.follow(changeRootPage, "Step 4, retire the old CA", "cluster/pki", "pki")
 	host.wantRestartUnder("pki")
 }

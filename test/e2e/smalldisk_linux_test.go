@@ -143,8 +143,8 @@ func (s *smallDisks) checkReadable(id, topic string, mib int) {
 // smallestDisk returns the MiB that the sizing table states.
 func smallestDisk(t *testing.T) int64 {
 	t.Helper()
-	text, err := os.ReadFile("../../docs/operations/operations.md")
-	found := regexp.MustCompile(`(?m)^\| disk \| at least (\d+) MiB`).FindSubmatch(text)
+	text, err := os.ReadFile("../../docs/operations/sizing.md")
+	found := regexp.MustCompile(`(?m)^\| Disk \| At least (\d+) MiB`).FindSubmatch(text)
 	if found == nil {
 		t.Fatalf("the sizing table states no smallest disk: %v", err)
 	}

@@ -37,7 +37,7 @@ func TestStandbyPage(t *testing.T) {
 	s.addStandbyN4()
 	n4.await(isReady)
 
-	printed := s.follow(backupPage, "Add it")
+	printed := s.follow(backupPage, "Set up a standby")
 	s.find("node-4\tstandby\t", printed[0])
 	wantRecords(printed[1], shared)
 
@@ -69,7 +69,7 @@ func TestStandbyPage(t *testing.T) {
 	s.status("the old site to confirm the fence", func(c *admin.ClusterInfo) bool { return len(c.Unfenced) == 0 })
 	s.admin.await("waxwing cluster status -s n1.example.org --discovery off 2>&1 | grep fenced") // a follower lags
 
-	printed = s.follow(backupPage, "If the old site comes back", "4711", fmt.Sprint(shared))
+	printed = s.follow(backupPage, "Fence the old cluster", "4711", fmt.Sprint(shared))
 	s.find("is fenced", printed[0])
 	wantRecords(printed[1], missed)
 	s.admin.await("waxwing cluster status -s n1.example.org --discovery off | grep 'belongs to another cluster'")
@@ -97,7 +97,7 @@ func TestStandbyPage(t *testing.T) {
 	})
 
 	// The page has two commands before those for each host, and two after them.
-	lines := sectionOf(t, backupPage, "Go back to the first site")
+	lines := sectionOf(t, backupPage, "Fail back")
 	s.operateOn(firstSite[:1], lines[:2])
 	s.operateOn(firstSite, lines[2:len(lines)-2])
 	s.operateOn(firstSite[:1], lines[len(lines)-2:])

@@ -29,7 +29,7 @@ func TestMistakesGetAdvice(t *testing.T) {
 		"topic ls --bootstrap-server a:1": "use --server",
 		"topic ls -o wide":                "use --wide",
 		"topic create x --replicas 3":     "every node has every topic",
-		"sub orders --from":               "--from needs a value: where to start",
+		"sub orders --from":               "--from needs a value: start position",
 		"topic create":                    "an argument is missing; usage: waxwing topic create NAME",
 		"pub orders hello world":          "too many arguments (put quotes",
 		"policy apply policy.yaml":        "takes no arguments; usage: waxwing policy apply -f FILE",

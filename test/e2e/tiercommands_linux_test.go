@@ -66,7 +66,8 @@ func TestCommandsTellOfTheTier(t *testing.T) {
 	}
 	w.step("waxwing pub orders first")
 	await(false)
-	says("waxwing cluster status", `tier: [1-9]\d+ B in the bucket, 0 B on the disk of n1, 0 B due to move\narchive: `)
+	says("waxwing cluster status",
+		`tiered storage: [1-9]\d+ B in the bucket, 0 B on the disk of n1, 0 B due to move\narchive: `)
 	says("waxwing topic ls orders", `unlimited\t0\t[1-9]\d+\t`)
 	says("waxwing topic show orders", `\nbytes\t0\ntiered_bytes\t[1-9]`)
 	says("waxwing top", `orders .* 0 B +[1-9]\d+ B +1\n`)
@@ -80,7 +81,7 @@ func TestCommandsTellOfTheTier(t *testing.T) {
 	s.kill()
 	start("archive.url", moved)
 	await(true)
-	says("waxwing cluster status", "tier: it fails on node n1: .*lacks tier/marker/")
+	says("waxwing cluster status", "tiered storage: failing on node n1: .*lacks tier/marker/")
 	says("! waxwing doctor", `tier\tFAILED\tnode n1: `)
 	says("! waxwing archive verify --tier-sizes-only "+moved+key, "the records were not read",
 		`tier/marker/\w+ is missing`, "offsets 0 to 0 of topic orders, partition 0 cannot be read: tier/.* is missing")

@@ -40,7 +40,7 @@ func TestPauseDoesNotCountAsHanging(t *testing.T) {
 		}
 	}()
 
-	s.process().AwaitLog("the disk does not answer") // after 5 s
+	s.process().AwaitLog("the disk does not respond") // after 5 s
 	s.process().Signal(syscall.SIGSTOP)
 	<-time.After(8 * time.Second) // the pause itself
 	s.process().Signal(syscall.SIGCONT)
@@ -112,7 +112,7 @@ func TestTooManyOpenFilesIsNoDamage(t *testing.T) {
 	}
 
 	s.kill()
-	if log := s.process().Log(); failures < 2 || strings.Contains(log, "damaged") {
+	if log := s.process().Log(); failures < 2 || strings.Contains(log, "corrupt") {
 		t.Errorf("%d reads failed; the log:\n%s", failures, log)
 	}
 }

@@ -30,5 +30,5 @@
 //
 //	go test ./test/groupmodel -first-seed 17 -seeds 1 -count 20
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package groupmodel

@@ -15,7 +15,7 @@ import (
 // clientReleases are the releases of one client that the nightly suite runs.
 type clientReleases struct {
 	name     string // in the names of tests
-	title    string // in the guide
+	title    string // in docs/reference/kafka.md
 	versions []string
 	install  func(t *testing.T, version string) library
 }
@@ -36,15 +36,15 @@ var releases = []clientReleases{
 	{"platformatic", "`@platformatic/kafka`", []string{"2.12.1", "2.15.0"}, platformaticRelease},
 }
 
-// TestGuideListsTheTestedReleases requires that the guide's table of clients has exactly the releases that
+// TestGuideListsTheTestedReleases requires that the reference's table of clients has exactly the releases that
 // TestReleasesFollowANewLeader runs.
 func TestGuideListsTheTestedReleases(t *testing.T) {
-	page, err := os.ReadFile("../../docs/guides/kafka.md")
+	page, err := os.ReadFile("../../docs/reference/kafka.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 
-	_, table, _ := strings.Cut(string(page), "| client | releases tested nightly |\n|---|---|\n")
+	_, table, _ := strings.Cut(string(page), "| Client | Releases tested nightly |\n|---|---|\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 
 	var rows []string
@@ -52,7 +52,7 @@ func TestGuideListsTheTestedReleases(t *testing.T) {
 		rows = append(rows, "| "+r.title+" | "+strings.Join(r.versions, ", ")+" |")
 	}
 	if want := strings.Join(rows, "\n"); table != want {
-		t.Errorf("the guide lists\n%s\nwant\n%s", table, want)
+		t.Errorf("the reference lists\n%s\nwant\n%s", table, want)
 	}
 }
 

@@ -5,5 +5,5 @@
 // nftables, iproute2, kcat, curl, openssl, jq, procps and Python 3.15. It runs in namespaces of its own, so it changes
 // no address, mount or kernel setting of the machine, and no process outlives it.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package kubernetes

@@ -12,7 +12,7 @@ import (
 type Mutant struct {
 	File    string // of the patch
 	Fault   string // what is wrong with the program, in words
-	Rows    string // IDs in docs/internals/tests.md, or "none"
+	Rows    string // labels of test scenarios, such as T-07, or "none"
 	Package string // ./cluster
 	Test    string // TestX, or TestX/sub
 	Suite   string // that the test needs; "" = check

@@ -7,5 +7,5 @@
 //	go test -C test/s3 -run '^$' -bench BenchmarkRestore -benchtime 1x -timeout 1h -args -restore-bytes 5000000000
 //	go test -C test/s3 -run '^$' -bench TopicRestore -benchtime 3x -timeout 1h
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package s3

@@ -9,5 +9,5 @@
 // The same seed gives the same run in any process. Failpoint, power-cut and crash tests cover Badger, raft and the file
 // system.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package sim

@@ -9,5 +9,5 @@
 //
 // It is a module of its own because it needs a Kafka client.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package soak

@@ -143,7 +143,7 @@ func From(log *slog.Logger, err error) *Error {
 	case errors.Is(err, context.Canceled): // The client has left, or the node is stopping. Neither is a fault.
 		return ErrShutdown
 	case errors.Is(err, batch.ErrCorrupt): // It may wrap a FormatError, which would blame the request.
-		log.Error("stored records cannot be decoded", "error", err, "do", "look for damage with: waxwing storage verify")
+		log.Error("stored records cannot be decoded", "error", err, "do", "check for corruption with: waxwing storage verify")
 		return New(protocol.CodeCorrupt, "stored records cannot be decoded; the broker's log has the details")
 	case errors.As(err, &limit):
 		return &Error{code: protocol.CodeTooLarge, text: limit.Error(), limit: recordLimits[limit.What]}
@@ -259,7 +259,7 @@ func FromIdentity(err error) *Error {
 // Corrupt returns the error for a read of damaged records.
 func Corrupt(name topic.Name) *Error {
 	return New(protocol.CodeCorrupt, "stored records of "+string(name)+
-		" are damaged; no record was skipped; the broker's log has the location")
+		" are corrupt; no record was skipped; the broker's log has the location")
 }
 
 // As returns the Error in err, or nil if there is none, for example because the client disconnected.

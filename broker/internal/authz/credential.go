@@ -30,7 +30,7 @@ var (
 	ErrNotAdmitted = errors.New("no oidc rule admits its publisher any more")
 )
 
-// CheckCredential decides whether what a client has left behind stays in force; docs/operations/ending-access.md has
+// CheckCredential decides whether what a client has left behind stays in force; docs/operations/revocation.md has
 // the table. It returns ErrRevoked, ErrNotAdmitted or nil. The caller checks the permission that the work needs.
 //
 // Unlike a connection, such work outlasts routine changes: the certificate's expiry, the retirement of its CA, and the

@@ -16,7 +16,7 @@ import (
 // HTTPS is no member between two of its requests.
 const attendedFor = 5 * time.Second
 
-var errNoCounts = apierror.New(protocol.CodeNotLeader, "the leader does not answer")
+var errNoCounts = apierror.New(protocol.CodeNotLeader, "the leader does not respond")
 
 // LeaseCounts is what only the leader knows of some native groups. A nil value knows nothing.
 type LeaseCounts struct {

@@ -40,20 +40,30 @@ type groupFigures struct {
 
 // Collector exports the state of all groups to Prometheus.
 func (c *Coordinators) Collector() prometheus.Collector {
-	desc := func(name, help string) *prometheus.Desc {
-		return prometheus.NewDesc("waxwing_group_"+name, help, []string{"group"}, nil)
+	desc := func(name, help string, labels ...string) *prometheus.Desc {
+		return prometheus.NewDesc(name, help, labels, nil)
 	}
 	return &groupMetrics{coordinators: c,
-		pending:  desc("pending_records", "Readable records that a group has not settled."),
-		age:      desc("lag_seconds", "Age of the oldest record that a group has not settled; 0 if there is none."),
-		inFlight: desc("in_flight_records", "Records that members of a group hold; on the leader."),
-		retries:  desc("redeliveries_total", "Deliveries of a group that failed."),
-		dead:     desc("dead_records_total", "Records of a group that nobody could handle."),
-		lost:     desc("lost_records_total", "Records that were deleted before a group had finished them."),
-		expired:  desc("expired_records_total", "Records that a group skipped because their TTL ended before they started."),
-		trouble: prometheus.NewDesc("waxwing_group_trouble", "1 while a group has this trouble; on the leader.",
-			[]string{"group", "trouble"}, nil),
-		times: desc("settle_seconds", "Time from a settlement to its place in the log; on the leader.")}
+		pending: desc("waxwing_group_pending_records",
+			"Consumer lag: readable records that the group has not finished. Beyond the first 32 KiB of a partition's "+
+				"backlog, expired and filtered records also count.", "group"),
+		age: desc("waxwing_group_lag_seconds",
+			"Age of the group's oldest pending record, or 0 if there is none.", "group"),
+		inFlight: desc("waxwing_group_in_flight_records",
+			"On the leader, records that the group's members hold.", "group"),
+		retries: desc("waxwing_group_redeliveries_total", "Failed deliveries.", "group"),
+		dead:    desc("waxwing_group_dead_records_total", "Records that became dead.", "group"),
+		lost: desc("waxwing_group_lost_records_total",
+			"Records deleted before the group finished them, including a queue's dead records whose dead letters were "+
+				"deleted. The leader adds started records that it erased after their TTL. For a Kafka group, deleted records "+
+				"beyond its committed offsets.", "group"),
+		expired: desc("waxwing_group_expired_records_total",
+			"Records skipped because their TTL ended before they were started.", "group"),
+		trouble: desc("waxwing_group_trouble",
+			"On the leader, 1 while the group has this health issue. For (others), the number of such "+
+				"groups.", "group", "trouble"),
+		times: desc("waxwing_group_settle_seconds",
+			"On the leader, a histogram of the time from a settlement to its commit. Reported for active groups.", "group")}
 }
 
 // Describe implements prometheus.Collector.

@@ -81,7 +81,7 @@ func (j *judge) losingJobs() *protocol.GroupTrouble {
 	case erased > 0:
 		trouble.Text = fmt.Sprintf("Erasure has deleted %s that had started and not finished, because the time to live "+
 			"had ended.", jobs(erased))
-		trouble.Next = "Publish jobs that may be postponed or retried with a longer time to live, or with none."
+		trouble.Next = "Publish records that may be postponed or retried with a longer time to live, or with none."
 	default:
 		return nil
 	}
@@ -99,8 +99,8 @@ func (j *judge) failing() *protocol.GroupTrouble {
 	}
 	return &protocol.GroupTrouble{Kind: protocol.TroubleFailing, Jobs: j.Lag.Failing,
 		Text: fmt.Sprintf("It is retrying %s without success.", count),
-		Next: fmt.Sprintf("Read the errors with 'waxwing group show %s', and repair the worker or what it calls. "+
-			"'waxwing record set-aside' gives up on a job.", j.argument())}
+		Next: fmt.Sprintf("Read the errors with 'waxwing group show %s', and fix the worker or its dependencies. 'waxwing "+
+			"record set-aside' marks a record as dead.", j.argument())}
 }
 
 func (j *judge) stalled() *protocol.GroupTrouble {
@@ -143,20 +143,21 @@ func (j *judge) stalledRank() *protocol.GroupTrouble {
 		switch {
 		case leases.BusyRanks&(1<<rank) != 0:
 		case leases.BusyRanks != 0:
-			name := "The lowest rank"
+			name := "The lowest priority"
 			if pattern := RankPattern(&j.Group.Native.Spec, rank); pattern != "" {
-				name = "The rank " + pattern
+				name = "The priority " + pattern
 			}
 			return &protocol.GroupTrouble{Kind: protocol.TroubleStalled, Jobs: waiting,
-				Text: fmt.Sprintf("%s has a backlog of %s, but the workers attend only to other ranks.", name, jobs(waiting)),
-				Next: fmt.Sprintf("Add workers, and check that they may consume its topics. 'waxwing group show %s' shows "+
-					"the backlog of each rank.", j.argument())}
+				Text: fmt.Sprintf("%s has a backlog of %s, but the workers are processing only other priorities.",
+					name, jobs(waiting)),
+				Next: fmt.Sprintf("Add workers, and check that they may consume its topics. 'waxwing group show %s' shows the "+
+					"backlog per priority.", j.argument())}
 		case leases.InFlight == 0: // A leader of an earlier release reports no busy ranks.
 			waiting = j.Lag.Records - j.Lag.Retries
 			return &protocol.GroupTrouble{Kind: protocol.TroubleStalled, Jobs: waiting,
 				Text: fmt.Sprintf("It has workers and a backlog of %s, but nothing is being worked on.", jobs(waiting)),
-				Next: fmt.Sprintf("Check that the workers ask for jobs and may consume the topic. 'waxwing group show %s' "+
-					"shows a limit or an earlier job that holds the others back.", j.argument())}
+				Next: fmt.Sprintf("Check that the workers are requesting records and may consume the topic. 'waxwing group show "+
+					"%s' shows any limit or earlier record that blocks delivery.", j.argument())}
 		}
 	}
 	return nil
@@ -195,7 +196,7 @@ func (j *judge) noDeadLetters() *protocol.GroupTrouble {
 	}
 
 	return &protocol.GroupTrouble{Kind: protocol.TroubleNoDeadLetters, Next: next,
-		Text: fmt.Sprintf("Jobs that die are parked in their own topic, because %s.", cause)}
+		Text: fmt.Sprintf("Dead records are parked in their own topic, because %s.", cause)}
 }
 
 func (j *judge) deadJobs() *protocol.GroupTrouble {
@@ -243,7 +244,7 @@ func (j *judge) leases() (count protocol.GroupCount) {
 
 func jobs(count uint64) string {
 	if count == 1 {
-		return "1 job"
+		return "1 record"
 	}
-	return fmt.Sprintf("%d jobs", count)
+	return fmt.Sprintf("%d records", count)
 }

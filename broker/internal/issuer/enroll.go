@@ -47,8 +47,8 @@ func (i *Issuer) enroll(ctx context.Context, from net.Addr, conn policy.Connecti
 
 	config := i.options.Config()
 	if config.mayBeForged(token) {
-		return nil, apierror.New(protocol.CodeDenied, "a key of the CA was stolen, so the token's creator may be forged; "+
-			"create a new token with a certificate of the new CA")
+		return nil, apierror.New(protocol.CodeDenied, "a CA key was compromised, so the token's creator may be forged; "+
+			"create a new token with a certificate from the new CA")
 	}
 
 	r := requestOf(token)

@@ -74,7 +74,7 @@ func New(o Options) *Issuer {
 		unrecorded: map[string][]*certstate.IssueCertificate{},
 		requests: promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{
 			Name: "waxwing_certificate_requests_total",
-			Help: "Enrolments, renewals and exchanges of OIDC tokens, by their result."},
+			Help: "On an issuing node, enroll, renew and exchange (OIDC) requests, with ok or an error code."},
 			[]string{"request", "result"})}
 
 	// Create all series, so that they are exported as 0 before the first request.

@@ -150,7 +150,7 @@ func (i *Issuer) signNext(who identity.ID, presented []*x509.Certificate, csr []
 	end := config.CA.Issuer().NotAfter
 	if !end.After(presented[0].NotAfter) && !config.changesIssuer(presented[0]) {
 		return nil, apierror.Invalid("the issuing CA expires at %s, so a renewal would not last longer; replace the CA "+
-			"as docs/operations/enrolment.md describes", end.UTC().Format(time.RFC3339))
+			"as docs/operations/enrollment.md describes", end.UTC().Format(time.RFC3339))
 	}
 	return i.sign(i.renewingCA(config, presented), r, csr)
 }

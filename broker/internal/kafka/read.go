@@ -133,7 +133,7 @@ func (c *conn) lookUp(h header) (*api.Call, error) {
 	call := c.server.calls[h.key]
 	switch {
 	case call == nil:
-		return nil, h.refuse(protocol.CodeUnsupported, "it is not supported; see docs/guides/kafka.md")
+		return nil, h.refuse(protocol.CodeUnsupported, "it is not supported; see docs/reference/kafka.md")
 	case !call.Supports(h.version) && h.key != kmsg.ApiVersions:
 		return nil, h.refuse(protocol.CodeUnsupported,
 			"only versions %d to %d are supported; set the client's Kafka version", call.Min, call.Max)

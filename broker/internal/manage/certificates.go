@@ -38,8 +38,8 @@ func CreateToken(c *session.Caller, auth cluster.AuthVersion,
 	last := ca.LastDay(c.Peer.Leaf)
 	outlastsCaller := !last.IsZero() && (spec.LastDay.IsZero() || spec.LastDay.After(last))
 	if id == string(c.Peer.Principal) && outlastsCaller {
-		return nil, apierror.Invalid("your certificate ends at %s, and a token for yourself cannot extend that; give the "+
-			"token that last day, or an earlier one", last.Format(time.RFC3339))
+		return nil, apierror.Invalid("your certificate expires at %s, and a token for yourself cannot extend that; set "+
+			"the token's final expiry (--last-day) to that time or earlier", last.Format(time.RFC3339))
 	}
 
 	if fail := checkToken(spec); fail != nil {
@@ -116,7 +116,7 @@ func checkToken(m *protocol.TokenSpec) *apierror.Error {
 		return apierror.Invalid("a certificate must be valid for %v to %d days", lifetimeMin,
 			certstate.CertificateLifetimeMax/(24*time.Hour))
 	case !m.LastDay.IsZero() && (time.Until(m.LastDay) <= 0 || time.Until(m.LastDay) > lastDayMax):
-		return apierror.Invalid("the last day must be within the next 100 years")
+		return apierror.Invalid("the final expiry (--last-day) must be within the next 100 years")
 	case m.Broker && len(m.Hosts) == 0:
 		return apierror.Invalid("a broker's certificate needs the host names or addresses by which clients reach it")
 	case !m.Broker && len(m.Hosts) > 0:

@@ -181,7 +181,7 @@ func (p *preview) groupLines() (lines []string) {
 		lines = append(lines, fmt.Sprintf("Groups that have not finished, and that you may not see: %d.", hidden))
 	}
 	if len(lines) == 0 && p.topic.Spec.Queue && p.view.Queue(p.topic).Unconsumed() > 0 {
-		return []string{"Some jobs wait that no group has consumed."}
+		return []string{"Some records have not been consumed by any group."}
 	}
 	if len(lines) == 0 {
 		return []string{"No group still needs them."}
@@ -194,8 +194,8 @@ func (p *preview) groupLines() (lines []string) {
 func (p *preview) originalLines() []string {
 	for g := range p.view.DeadLetterGroups(p.topic.Name) {
 		if len(p.view.QueuesWithOriginals(g, everyPosition)) > 0 {
-			return []string{"Queues delete their dead jobs with these dead letters. " +
-				"A restore of only this topic does not undo that."}
+			return []string{"Queues delete their dead records together with these dead letters. Restoring only this topic " +
+				"does not undo that."}
 		}
 	}
 
@@ -228,8 +228,8 @@ func (p *preview) groupLine(name topic.Name, unclaimed uint64) string {
 		dead = parked + min(copied, p.openDeadLetters(g))
 
 		if former := p.formerDeadJobs(g); former > 0 {
-			return fmt.Sprintf("Group %s has up to %d pending and %d dead. Up to %d jobs that died while this was a queue "+
-				"may be parked, even if you have replayed or purged them; check 'waxwing dlq ls' afterwards.",
+			return fmt.Sprintf("Group %s has up to %d pending and %d dead. Up to %d records that became dead while this was "+
+				"a queue may be parked, even if you have replayed or purged them; check 'waxwing dlq ls' afterward.",
 				name, pending, dead, former)
 		}
 	}

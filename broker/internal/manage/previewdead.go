@@ -44,7 +44,7 @@ func deadPurgeLines(c *session.Caller, g *groupstate.Group, purge *groupstate.Pu
 	}
 
 	if originalsGo {
-		lines = append(lines, "Queues delete the original jobs, unless another group still needs them.")
+		lines = append(lines, "Queues delete the original records, unless another group still needs them.")
 	}
 	if originalsStay {
 		lines = append(lines, "Topics that are not queues keep the original records.")

@@ -175,7 +175,7 @@ func (l *groupLoss) leave(t *topicstate.Topic) {
 	l.deleted += deleted
 	if unfinished > 0 {
 		l.addLine(fmt.Sprintf("The queue %s will keep nothing for group %s: it may delete up to %s, up to %d at once.",
-			t.Name, l.name, plural(unfinished, "unfinished job"), deleted))
+			t.Name, l.name, plural(unfinished, "unfinished record"), deleted))
 	}
 }
 
@@ -192,7 +192,7 @@ func (l *groupLoss) loseOriginals(t *topicstate.Topic) {
 
 	l.deleted += originals
 	if originals > 0 {
-		l.addLine(fmt.Sprintf("The queue %s deletes up to %s at once.", t.Name, plural(originals, "dead job")))
+		l.addLine(fmt.Sprintf("The queue %s deletes up to %s at once.", t.Name, plural(originals, "dead record")))
 	}
 }
 
@@ -238,7 +238,7 @@ func (l *groupLoss) response() *protocol.TopicLoss {
 	loss := &protocol.TopicLoss{Lines: l.lines, Deletes: l.deleted > 0, Confirm: shown.token()}
 	if l.omitted > 0 {
 		loss.Lines = append(loss.Lines, fmt.Sprintf("Further queues: %d. All queues together delete up to %s at once.",
-			l.omitted, plural(l.deleted, "job")))
+			l.omitted, plural(l.deleted, "record")))
 	}
 	return loss
 }

@@ -279,13 +279,13 @@ func (r *resetPlanner) lines(plan *protocol.GroupPlan) []string {
 	queues := slices.Sorted(maps.Keys(r.deletedFrom))
 	for _, queue := range queues[:min(len(queues), unfinishedShown)] {
 		lines = append(lines, fmt.Sprintf("The queue %s deletes up to %s, once its other groups have finished them.",
-			queue, plural(r.deletedFrom[queue], "job")))
+			queue, plural(r.deletedFrom[queue], "record")))
 	}
 
 	switch {
 	case len(queues) > unfinishedShown:
 		lines = append(lines, fmt.Sprintf("Further queues: %d. All queues together delete up to %s.",
-			len(queues)-unfinishedShown, plural(r.deleted, "job")))
+			len(queues)-unfinishedShown, plural(r.deleted, "record")))
 	case len(queues) == 0:
 		lines = append(lines, "The reset deletes no records.")
 	}

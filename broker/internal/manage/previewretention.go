@@ -84,8 +84,8 @@ func (p *preview) retention(next *protocol.TopicSpec, untilMs int64) (lines []st
 
 	endsQueue := setting.EndsLimitedQueue(old, next)
 	if endsQueue {
-		lines = append(lines, "In a plain topic, finished jobs also count for max_records and max_bytes. These limits "+
-			"then delete the oldest records, even dead or unfinished jobs.")
+		lines = append(lines, "In a plain topic, finished records also count for max_records and max_bytes. These limits "+
+			"then delete the oldest records, even dead or unfinished records.")
 	}
 
 	lowersSize := setting.IsTighter(next.MaxBytes, old.MaxBytes) || setting.IsTighter(next.MaxRecords, old.MaxRecords)

@@ -54,7 +54,7 @@ func checkShortening(c *session.Caller, name topic.Name, action string) *apierro
 	for queue := range c.Node.Replica.View().ProtectedSources(name) {
 		if !session.MayUse(c.Subject(), queue.Name) {
 			return apierror.Rejected(protocol.CodeConflict, fmt.Sprintf(
-				"topic %s gets the dead jobs of a protected queue that you may not see; to %s, ask an admin", name, action))
+				"topic %s receives the dead records of a protected queue that you may not see; to %s, ask an admin", name, action))
 		}
 	}
 

@@ -160,9 +160,9 @@ func mayDeleteSomeDeadLetters(c *session.Caller, name topic.Name, selects func(t
 				shown = string(queue.Name)
 			}
 
-			decision.Reason = fmt.Sprintf("topic %s has dead jobs of %s, so this needs consume or manage on that queue; "+
-				"or an admin finds the groups with this dead_letter in 'waxwing group ls -o json', and runs "+
-				"'waxwing dlq purge GROUP' or 'waxwing group rm GROUP'", name, shown)
+			decision.Reason = fmt.Sprintf("topic %s has dead records of %s, so this needs consume or manage on that queue; "+
+				"or an admin finds the groups with this dead_letter in 'waxwing group ls -o json', and runs 'waxwing dlq purge "+
+				"GROUP' or 'waxwing group rm GROUP'", name, shown)
 			return c.Denied(policy.Consume, shown, decision)
 		}
 	}

@@ -215,7 +215,7 @@ func checkLockout(c *session.Caller, voters []string, effect *protocol.Revoked) 
 
 	text := "this would cut off " + strings.Join(who, " and ")
 	if noMajority {
-		text += ", and leave no majority of nodes that answer"
+		text += ", and leave no majority of responding nodes"
 	}
 	return apierror.Rejected(protocol.CodeLockout, text+"; nothing was revoked; use force to do it nevertheless")
 }

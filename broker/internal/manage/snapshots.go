@@ -250,10 +250,10 @@ func snapshotError(c *session.Caller, err error) *apierror.Error {
 	var outcome *cluster.OutcomeError
 	switch {
 	case errors.Is(err, storage.ErrCorrupt):
-		c.Node.Logger.Error("snapshot failed: stored data is damaged; a cluster repairs itself, a single node does not; "+
-			"try again once 'waxwing storage status' shows no damage", "error", err)
+		c.Node.Logger.Error("snapshot failed: stored data is corrupt; a cluster repairs itself, a single node does not; "+
+			"try again once 'waxwing storage status' shows no corruption", "error", err)
 		return apierror.New(protocol.CodeCorrupt,
-			"stored data is damaged, so the snapshot is incomplete; the broker's log has the location")
+			"stored data is corrupt, so the snapshot is incomplete; the broker's log has the location")
 	case durable.IsDiskFull(err):
 		return apierror.New(protocol.CodeFull, "the disk has no room to seal the active segment; free some space, or "+
 			"save the snapshot from another node")

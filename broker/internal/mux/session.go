@@ -168,6 +168,6 @@ func (s *Session) interrupted(ctx context.Context, outcome protocol.Outcome) err
 	if outcome == protocol.OutcomeUnknown {
 		code = protocol.CodeUnknownOutcome
 	}
-	fail := cmp.Or(apierror.As(context.Cause(s.ctx)), apierror.New(code, "the request was cancelled, or its time ran out"))
+	fail := cmp.Or(apierror.As(context.Cause(s.ctx)), apierror.New(code, "the request was canceled, or its time ran out"))
 	return errors.Join(fail.WithOutcome(outcome), ctx.Err())
 }

@@ -113,7 +113,7 @@ func (c *Client) reserveRequest() *apierror.Error {
 // again when answers arrive.
 func requestLimitError(key, whose string, limit int) *apierror.Error {
 	return apierror.New(protocol.CodeOverloaded,
-		fmt.Sprintf("this %s has %d unanswered requests, which is the limit; try again when some are answered",
+		fmt.Sprintf("this %s has %d requests awaiting a response, which is the limit; try again when some have completed",
 			whose, limit)).WithLimit(key)
 }
 

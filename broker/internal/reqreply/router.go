@@ -119,7 +119,7 @@ func (rt *Router) awaitReply(request *pendingRequest) *awaitedReply {
 
 func replyTimeout() *apierror.Error {
 	return unanswered(protocol.CodeTimeout,
-		"the responder did not answer in time; it may have handled the request, or may still do so")
+		"the responder did not respond in time; it may have handled the request, or may still do so")
 }
 
 // failReply tells the requester that no reply will come.
@@ -159,8 +159,8 @@ func (c *Client) acceptAnswer(m *protocol.Answer) *apierror.Error {
 	if !ok {
 		rt.mu.Unlock()
 		return apierror.Rejected(protocol.CodeNotFound,
-			fmt.Sprintf("this connection has no open request %d: it was answered already, or never sent to "+
-				"this connection", m.Call))
+			fmt.Sprintf("this connection has no open request %d: it already has a response, or was never sent "+
+				"to this connection", m.Call))
 	}
 
 	delete(c.assigned, m.Call)
@@ -228,7 +228,7 @@ func (c *Client) checkRecord(record *[]byte) *apierror.Error {
 
 func responderDenied(name topic.Name) *apierror.Error {
 	return unanswered(protocol.CodeUnknownOutcome,
-		"the responder lost its permission to answer requests on %s while it had this one; it may have handled it",
+		"the responder lost its permission to respond to requests on %s while it held this request; it may have handled it",
 		name)
 }
 
@@ -252,6 +252,6 @@ func (c *Client) Leave() {
 	for _, assigned := range inFlight {
 		assigned.timer.Stop()
 		rt.failReply(assigned.awaitedReply, unanswered(protocol.CodeUnknownOutcome,
-			"the responder disconnected before it answered; it may have handled the request"))
+			"the responder disconnected before it responded; it may have handled the request"))
 	}
 }

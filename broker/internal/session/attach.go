@@ -103,7 +103,7 @@ func (c *Caller) RequireOnQueue(name, groupName topic.Name) *apierror.Error {
 		queue = string(name)
 	}
 
-	decision.Reason = "this could make " + queue + " delete jobs, so it needs consume or manage on that queue"
+	decision.Reason = "this could make " + queue + " delete records, so it needs consume or manage on that queue"
 	return c.Denied(right.Verb, queue, decision)
 }
 

@@ -154,7 +154,7 @@ func (n *Node) EndFenced() {
 }
 
 var errStalled = apierror.Rejected(protocol.CodeOverloaded,
-	"the disk of this node does not answer; connect to another node")
+	"this node's disk does not respond; connect to another node")
 
 // EndIfStalled ends all sessions while the disk hangs. The node has closed its links then, and other nodes can serve.
 func (n *Node) EndIfStalled() {

@@ -87,7 +87,8 @@ func (n *Node) Traffic(from string) *protocol.Traffic {
 const expirySeriesMax = 10
 
 var clientExpiry = prometheus.NewDesc("waxwing_client_certificate_expiry_seconds",
-	"When the certificates of the connected identities that expire soonest stop being accepted, as Unix time.",
+	"Unix time at which a connected identity's earliest certificate expires or reaches the policy's max_age. Reported "+
+		"for the 10 earliest identities.",
 	[]string{"identity"}, nil)
 
 // expiryCollector reports the connected identities whose certificates expire soonest.

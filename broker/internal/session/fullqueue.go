@@ -187,11 +187,11 @@ func (c *Caller) fullQueueText(view *state.View, t *topicstate.Topic, id topic.P
 		limit = fmt.Sprint(units.Bytes(t.Spec.MaxBytes))
 	}
 
-	cause := "its jobs are not finished yet"
+	cause := "its records are not finished yet"
 	if group := view.Queue(t).Slowest(id); group == "" {
 		cause = "no group consumes it"
 	} else if DescribingGroup.Decide(c.Subject(), group).Allow {
-		cause = fmt.Sprintf("group %s has not finished its jobs", group)
+		cause = fmt.Sprintf("group %s has not finished its records", group)
 	}
 
 	return fmt.Sprintf("queue %s is full: partition %d has reached its %s of %s, because %s", t.Name,

@@ -14,7 +14,8 @@ import (
 const fullQueuesMax = 100
 
 var queueFullRatio = prometheus.NewDesc("waxwing_queue_full_ratio",
-	"Share of max_records or max_bytes that the fullest partition of a queue uses. Only the 100 fullest queues.",
+	"Fraction of max_records or max_bytes used by a queue's fullest partition. At 1, the queue rejects publishes. "+
+		"Reported for the 100 fullest queues.",
 	[]string{"topic"}, nil)
 
 // fullQueueCollector reports how full the queues with limits are.

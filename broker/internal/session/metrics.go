@@ -48,32 +48,41 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 
 	m := &Metrics{
 		Connections: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_connections",
-			Help: "Client connections that were welcomed."}),
+			Help: "Open client connections of all protocols."}),
 		Subscriptions: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_subscriptions",
 			Help: "Open subscriptions."}),
-		Handshakes: vector("waxwing_handshakes_total", "Finished client handshakes, by kind.", "kind"),
-		Refusals:   vector("waxwing_refused_total", "Connections refused before WELCOME, by reason.", "reason"),
-		Requests:   vector("waxwing_requests_total", "Requests, by frame kind.", "kind"),
-		Errors:     vector("waxwing_errors_total", "Requests answered with an error, by code.", "code"),
-		Limits: vector("waxwing_limit_reached_total", "Requests and connections refused by a limit, by its key.",
+		Handshakes: vector("waxwing_handshakes_total",
+			"Completed TLS handshakes on the client and Kafka ports: full or resumed.", "kind"),
+		Refusals: vector("waxwing_refused_total", "Client connections refused before their first request.", "reason"),
+		Requests: vector("waxwing_requests_total",
+			"Requests by frame kind. A Kafka request counts under KAFKA_ plus its name, and as the native requests that it "+
+				"becomes.", "kind"),
+		Errors: vector("waxwing_errors_total", "Failed requests by error code.", "code"),
+		Limits: vector("waxwing_limit_reached_total", "Requests and connections rejected by a limit.",
 			"limit"),
-		Published:      counter("waxwing_published_records_total", "Records acknowledged to publishers."),
-		PublishedBytes: counter("waxwing_published_bytes_total", "Bytes of records acknowledged to publishers."),
-		Delivered:      counter("waxwing_delivered_records_total", "Records sent to subscribers."),
-		DeliveredBytes: counter("waxwing_delivered_bytes_total", "Bytes of batches sent to subscribers."),
-		Denied:         vector("waxwing_denied_total", "Requests denied by policy, by verb.", "verb"),
+		Published: counter("waxwing_published_records_total", "Records acknowledged to publishers."),
+		PublishedBytes: counter("waxwing_published_bytes_total",
+			"Bytes acknowledged to publishers, after compression."),
+		Delivered: counter("waxwing_delivered_records_total",
+			"Records sent to subscribers, group members, take requests and Kafka fetches."),
+		DeliveredBytes: counter("waxwing_delivered_bytes_total",
+			"Bytes sent to subscribers, group members, take requests and Kafka fetches."),
+		Denied: vector("waxwing_denied_total", "Requests denied by the policy.", "verb"),
 		Scheduled: vector("waxwing_scheduled_total",
-			"Attempts to deliver due records, by outcome: delivered, held.", "outcome"),
-		Transactions: vector("waxwing_transactions_total", "Transactions that have ended, by outcome.", "outcome"),
+			"On the leader, scheduled records that became due: delivered, or held and retried every 10 minutes because the "+
+				"publisher lost access or the record is unreadable.", "outcome"),
+		Transactions: vector("waxwing_transactions_total",
+			"Transactions that this node ended: committed or aborted by the producer, fenced by a newer producer, or aborted "+
+				"by the broker (timeout, revoked, denied, admin).", "outcome"),
 		ForgottenIDs: counter("waxwing_transactional_ids_forgotten_total",
-			"Transactional ids that were forgotten early, to make room for new ones."),
+			"Idle transactional IDs that this node evicted as leader to make room for new ones."),
 		SnapshotBytes: counter("waxwing_snapshot_bytes_total", "Bytes of snapshots sent."),
 		Responders: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_responders",
-			Help: "Responders that are connected to this node."}),
+			Help: "Request/reply responders connected to this node."}),
 		Calls: vector("waxwing_calls_total",
-			"Requests of this node's clients to responders, by what became of them.", "result"),
+			"Requests from this node's clients to responders: answered, failed, or an error code.", "result"),
 		CallSeconds: auto.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_call_seconds",
-			Help:    "Time from a client's request to its answer.",
+			Help:    "Time from a request to its responder's reply or its timeout.",
 			Buckets: prometheus.ExponentialBuckets(0.0001, 4, 12)}),
 	}
 
@@ -81,18 +90,20 @@ func NewMetrics(r prometheus.Registerer, n *Node) *Metrics {
 	stateRegistry := prometheus.NewRegistry()
 	stateMetrics := promauto.With(stateRegistry)
 	stateMetrics.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_scheduled_records",
-		Help: "Records that wait to be delivered."},
+		Help: "Scheduled records waiting in the cluster."},
 		func() float64 { return float64(n.Replica.View().ScheduleCount()) })
-	stateMetrics.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_open", Help: "Open transactions."},
+	stateMetrics.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_open",
+		Help: "Open Kafka transactions in the cluster."},
 		func() float64 { _, open, _ := n.Replica.View().TransactionCounts(); return float64(open) })
 	stateMetrics.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transactions_aborted_ranges",
-		Help: "Partitions of aborted transactions whose records are not deleted yet."},
+		Help: "Aborted transactions whose records are not yet deleted, counted per partition. They count toward the " +
+			"transaction_bytes limit."},
 		func() float64 { _, _, aborted := n.Replica.View().TransactionCounts(); return float64(aborted) })
 	stateMetrics.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_transaction_oldest_seconds",
 		Help: "Age of the oldest open transaction."}, n.oldestTransaction)
 
 	auto.NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_snapshots",
-		Help: "Open snapshots. Their records keep their disk space."},
+		Help: "Open snapshots. The node cannot free the disk space of their records."},
 		func() float64 { return float64(len(n.Snapshots)) })
 
 	m.startAtZero()

@@ -54,7 +54,8 @@ func (c *Caller) ReadReservation(bytes int) *readbudget.Reservation {
 
 func registerUsedRatio(r prometheus.Registerer, part string, ratio func() float64) {
 	promauto.With(r).NewGaugeFunc(prometheus.GaugeOpts{Name: "waxwing_memory_used_ratio",
-		Help:        "How much of a part of the node's memory all clients use. From 0.5 on some wait.",
+		Help: "With a memory limit, the fraction of each memory pool that clients use. Some clients wait from 0.5, and all " +
+			"wait at 1.5.",
 		ConstLabels: prometheus.Labels{"part": part}}, ratio)
 }
 

@@ -204,7 +204,7 @@ func (n *Node) checkStorage(name topic.Name, bytes int) *apierror.Error {
 		"shorten their retention, remove one, cancel scheduled records, or ask an admin to raise the quota", name,
 		q.Rule, q.Line, units.Bytes(q.Used), units.Bytes(q.Bytes))
 	if t, ok := n.Replica.View().Topic(name); ok && t.Spec.Queue {
-		text += "; finished jobs free their space within a minute"
+		text += "; finished records free their space within a minute"
 	}
 	return quotaError(protocol.CodeLimit, p.Version(), q, text)
 }

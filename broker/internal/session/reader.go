@@ -316,7 +316,7 @@ func (n *Node) ReadError(id topic.PartitionID, at topic.Offset, err error) *apie
 
 	p, _ := n.Replica.View().Partition(id)
 	if skipped, ok := n.LogLimiter.Allow(string(p.Topic), fmt.Sprint("corrupt ", p.Index)); ok {
-		n.Logger.Error("delivery stopped: stored data is damaged; see: waxwing storage status",
+		n.Logger.Error("delivery stopped: stored data is corrupt; see: waxwing storage status",
 			"topic", p.Topic, "partition", p.Index, "offset", at, "error", err, "suppressed", skipped)
 	}
 	return apierror.Corrupt(p.Topic)

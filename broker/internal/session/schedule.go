@@ -76,11 +76,11 @@ func (p *publication) scheduleCommand(auth cluster.AuthVersion, m *protocol.Sche
 		return nil, apierror.Invalid("%s", awaitsClockText)
 	}
 	if m.DueMs < 0 || m.DueMs-nowMs > state.ScheduleAheadMax {
-		return nil, apierror.Invalid("the record is due %s, but records can be delayed by at most a year",
+		return nil, apierror.Invalid("the record is due %s, but records can be scheduled at most a year ahead",
 			time.UnixMilli(m.DueMs).UTC().Format(time.RFC3339))
 	}
 	if m.DelayMs > state.ScheduleAheadMax {
-		return nil, apierror.Invalid("the delay is %d days, but records can be delayed by at most a year",
+		return nil, apierror.Invalid("the delay is %d days, but records can be scheduled at most a year ahead",
 			m.DelayMs/86_400_000)
 	}
 

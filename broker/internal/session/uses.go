@@ -26,7 +26,8 @@ func (n *Node) Uses() []apply.Use {
 type usesCollector struct{ node *Node }
 
 var usedDesc = prometheus.NewDesc("waxwing_limit_used_ratio",
-	"How much of a limit is used, by all identities or by the one that is closest to its own.", []string{"limit"}, nil)
+	"Usage of a cluster limit, either by all identities or by the identity closest to its own "+
+		"limit.", []string{"limit"}, nil)
 
 // Describe implements prometheus.Collector.
 func (usesCollector) Describe(ch chan<- *prometheus.Desc) { ch <- usedDesc }

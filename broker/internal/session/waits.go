@@ -27,12 +27,13 @@ func newBudgetWaits(r prometheus.Registerer) budgetWaits {
 
 func newWaitMetrics(r prometheus.Registerer, budget string) *waitMetrics {
 	auto := promauto.With(r)
-	labels := prometheus.Labels{"budget": budget}
 	return &waitMetrics{
 		total: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_budget_waits_total",
-			Help: "Times that a request or a delivery had to wait for a budget.", ConstLabels: labels}),
+			Help:        "Times that a request or delivery waited for a budget.",
+			ConstLabels: prometheus.Labels{"budget": budget}}),
 		waiters: auto.NewGauge(prometheus.GaugeOpts{Name: "waxwing_budget_waiters",
-			Help: "Requests and consumers that are waiting for a budget.", ConstLabels: labels}),
+			Help:        "Requests and consumers currently waiting for a budget.",
+			ConstLabels: prometheus.Labels{"budget": budget}}),
 	}
 }
 

@@ -55,12 +55,12 @@ func TestHTTPPage(t *testing.T) {
 		fmt.Fprintf(&script, "%sAPI=%s\n", block[1], proxy)
 	}
 
-	const pki = "$PWD/.waxwing-dev/pki/"
+	const pki = "$PWD/tutorial/admin/"
 	f := c.PKI.ClientFiles("dev")
 	shell := exec.CommandContext(t.Context(), "bash", "-exo", "pipefail", "-c", strings.NewReplacer(
 		"https://localhost:7422", "https://"+c.Nodes["n1"].HTTPSAddr(),
-		pki+"me.crt", f.Cert, pki+"me.key", f.Key, pki+"roots.crt", f.CA,
-		"spiffe://dev.waxwing.local/", "spiffe://test.example/",
+		pki+"admin.crt", f.Cert, pki+"admin.key", f.Key, pki+"roots.crt", f.CA,
+		"spiffe://example.org/", "spiffe://test.example/",
 	).Replace(script.String()))
 
 	shell.Dir, shell.Env = t.TempDir(), []string{"PATH=" + os.Getenv("PATH"), "TMPDIR=" + t.TempDir()}

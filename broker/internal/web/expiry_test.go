@@ -73,7 +73,7 @@ func TestErasureCountsAStartedJobAsLost(t *testing.T) {
 	for name, start := range starts {
 		t.Run(name, func(t *testing.T) {
 			withTroubleSite(t, options, client.TopicSpec{}, func(s *troubleSite) {
-				logtest.Expect(s.t, "erasure deletes jobs")
+				logtest.Expect(s.t, "erasure deletes records")
 				_, err := s.Ops.Groups().Alter(s.t.Context(), "billing", client.GroupSpec{AckWait: time.Hour})
 				clienttest.Check(s.t, err)
 				s.Publish("orders.eu", client.Record{TTL: 5 * time.Second})

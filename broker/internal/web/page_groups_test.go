@@ -45,19 +45,19 @@ func TestEveryNodeCountsTheJobsOfGroups(t *testing.T) {
 
 		// A worker that polls is no member between its requests.
 		time.Sleep(time.Second)
-		see(t, get(ops, "groups"), 200, "dead jobs orders.eu 0 7 0 4 4")
+		see(t, get(ops, "groups"), 200, "dead records orders.eu 0 7 0 4 4")
 		time.Sleep(3 * time.Minute)
-		see(t, get(ops, "groups"), 200, "without a worker dead jobs orders.eu 0 7 0 4 4")
+		see(t, get(ops, "groups"), 200, "without a worker dead records orders.eu 0 7 0 4 4")
 
 		ops.Do("POST", "/v1/groups/billing/take?wait=10s&max=2", "").Want(200)
 		for _, n := range s.Nodes {
 			h := webtest.Dial(t, n, "ops")
 			see(t, get(h, "groups"), 200, "audit without a worker orders.eu 0 15 0 0 0 3 min billing",
-				"dead jobs orders.eu 1 6 2 3 4 3 min")
-			see(t, get(h, ""), 200, "2 groups in trouble", "dead jobs 1 group billing It has given up on 4 jobs",
-				"without a worker 1 group audit It has a backlog of 15 jobs")
-			see(t, get(webtest.Dial(t, n, "billing"), ""), 200, "1 group in trouble", "!audit", "!without a worker")
-			see(t, get(webtest.Dial(t, n, "shop"), ""), 200, "!trouble", "!dead")
+				"dead records orders.eu 1 6 2 3 4 3 min")
+			see(t, get(h, ""), 200, "2 groups with health issues", "dead records 1 group billing It has given up on 4 records",
+				"without a worker 1 group audit It has a backlog of 15 records")
+			see(t, get(webtest.Dial(t, n, "billing"), ""), 200, "1 group with health issues", "!audit", "!without a worker")
+			see(t, get(webtest.Dial(t, n, "shop"), ""), 200, "!health issue", "!dead")
 		}
 
 		for order, want := range map[string]string{"name": "audit", "-name": "billing", "members": "audit",
@@ -93,14 +93,14 @@ func TestPagesRankAllGroups(t *testing.T) {
 			see(t, get(ops, find(first, `rel="next" href="(.*?)"`)[0]), 200, "101 to 200", "!zoo", "!0 ?")
 		}
 		see(t, get(ops, "groups?skip=9000"), 200, "zoo", "Previous page 5,001 to 5,001")
-		see(t, get(ops, ""), 200, "dead jobs 1 group zoo", "without a worker 5,001 groups zoo", "See all 5,001")
+		see(t, get(ops, ""), 200, "dead records 1 group zoo", "without a worker 5,001 groups zoo", "See all 5,001")
 		see(t, get(ops, "groups?trouble=dead+jobs"), 200, "zoo", "!g00000")
-		see(t, get(ops, "groups?trouble=dead"), 400, `cannot be filtered by the trouble "dead"`)
+		see(t, get(ops, "groups?trouble=dead"), 400, `cannot be filtered by the health issue "dead"`)
 
 		for i := range 25 {
 			s.Group(strings.Repeat("a", i+1), "devices.>", "")
 		}
-		see(t, get(ops, "groups?sort=-oldest"), 200, "Oldest zoo", "dead jobs orders.eu 0 2 0 0 1", "too many partitions")
+		see(t, get(ops, "groups?sort=-oldest"), 200, "Oldest zoo", "dead records orders.eu 0 2 0 0 1", "too many partitions")
 	})
 }
 
@@ -122,12 +122,12 @@ func TestDeadJobsCountInTopicsThatTheGroupHasLeft(t *testing.T) {
 				ops.Do("PATCH", "/v1/groups/billing", `{"topics":["orders.new"]}`).Want(200)
 
 				get(ops, "v1/groups/billing").Want(200, `"dead":2`)
-				see(t, get(ops, ""), 200, "billing It has given up on 2 jobs", "!without a worker")
-				see(t, get(ops, "group?name=billing"), 200, "Dead jobs 2", "failed in orders.eu", "failed in orders.secret")
+				see(t, get(ops, ""), 200, "billing It has given up on 2 records", "!without a worker")
+				see(t, get(ops, "group?name=billing"), 200, "Dead records 2", "failed in orders.eu", "failed in orders.secret")
 
 				billing := s.Client("billing")
 				get(billing, "v1/groups/billing").Want(200, `"dead":1,"incomplete":true`)
-				see(t, get(billing, ""), 200, "billing It has given up on 1 job", "!secret")
+				see(t, get(billing, ""), 200, "billing It has given up on 1 record", "!secret")
 
 				// A dead letter outlasts the topic of its job, and a parked record does not.
 				ops.Do("DELETE", "/v1/topics/orders.eu", "")
@@ -146,9 +146,9 @@ func TestKafkaConsumerThatOnlyCommitsIsAWorker(t *testing.T) {
 			Group: "stream", Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{{Topic: "orders.eu",
 				Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: 2}}}}})
 
-		see(t, get(s.Client("ops"), ""), 200, "stream 3", "!trouble")
+		see(t, get(s.Client("ops"), ""), 200, "stream 3", "!health issue")
 		time.Sleep(6 * time.Minute)
-		see(t, get(s.Client("ops"), ""), 200, "without a worker 1 group stream Kafka It has a backlog of 3 jobs")
+		see(t, get(s.Client("ops"), ""), 200, "without a worker 1 group stream Kafka It has a backlog of 3 records")
 	})
 }
 
@@ -182,7 +182,7 @@ func TestOverviewSaysThatDeadLettersAreHidden(t *testing.T) {
 		s.Reject("billing", "broken")
 
 		for _, page := range []string{"", "groups"} {
-			see(t, get(s.Client("billing"), page), 200, "1 of the groups may have dead jobs")
+			see(t, get(s.Client("billing"), page), 200, "1 of the groups may have dead records")
 			see(t, get(s.Client("ops"), page), 200, "!cannot see")
 		}
 	})

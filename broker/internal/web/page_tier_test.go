@@ -33,7 +33,7 @@ func TestTierIsShown(t *testing.T) {
 		shared, mounts := t.TempDir(), t.TempDir()
 		_, key, keyErr := archive.GenerateKey()
 		recipients, err := archive.ParseRecipients([]string{key})
-		doc, docErr := os.ReadFile("../../../docs/operations/metrics.md")
+		doc, docErr := os.ReadFile("../../../docs/reference/metrics.md")
 		check(keyErr, err, docErr)
 		s := pagetest.New(t, brokertest.Options{Memory: true, Nodes: 3, Change: func(o *node.Options) {
 			b, err := bucket.Open("file://" + filepath.Join(mounts, o.ID))
@@ -73,7 +73,7 @@ func TestTierIsShown(t *testing.T) {
 
 		check(os.Remove(filepath.Join(mounts, follower.ID)))
 		time.Sleep(35 * time.Second)
-		see(t, get(ops, ""), 200, "1 of 3 nodes unhealthy", follower.ID+" Tier fails", "Tiered topics Failing",
+		see(t, get(ops, ""), 200, "1 of 3 nodes unhealthy", follower.ID+" Tiered storage failing", "Tiered topics Failing",
 			"node "+follower.ID+": the bucket of archive.url is not the one")
 		metrics(leader, "failing 0")
 		metrics(follower, "failing 1")

@@ -73,13 +73,14 @@ func (s *troubleSite) want(kinds ...protocol.TroubleKind) {
 		h := webtest.Dial(s.t, n, "ops")
 		overview := get(h, "")
 		if len(kinds) == 0 {
-			see(s.t, overview, 200, "!trouble")
+			see(s.t, overview, 200, "!health issue")
 		}
 
 		for _, trouble := range info.Troubles {
-			see(s.t, overview, 200, fmt.Sprintf("%s 1 group billing", trouble.Kind), trouble.Text+" "+trouble.Next)
-			see(s.t, get(h, "group?name=billing"), 200, fmt.Sprint(trouble.Kind, " ", trouble.Text))
-			see(s.t, get(h, "groups"), 200, string(trouble.Kind))
+			name := strings.Replace(string(trouble.Kind), "jobs", "records", 1)
+			see(s.t, overview, 200, fmt.Sprintf("%s 1 group billing", name), trouble.Text+" "+trouble.Next)
+			see(s.t, get(h, "group?name=billing"), 200, fmt.Sprint(name, " ", trouble.Text))
+			see(s.t, get(h, "groups"), 200, name)
 			get(h, "v1/groups?lag=true").Want(200, fmt.Sprintf(`"kind":%q`, trouble.Kind))
 		}
 	}
@@ -109,7 +110,7 @@ func TestLostJobsStayInTheOverview(t *testing.T) {
 		time.Sleep(90 * time.Second)
 		s.want(protocol.TroubleLosingJobs)
 		s.wantLost(537)
-		see(s.t, get(s.Client("billing"), ""), 200, "deleted 537 jobs")
+		see(s.t, get(s.Client("billing"), ""), 200, "deleted 537 records")
 
 		// A restart of the leader forgets nothing.
 		leader := s.Leader().ID
@@ -157,7 +158,7 @@ func TestExpiredJobsHideNoLossInAnotherPartition(t *testing.T) {
 
 		time.Sleep(90 * time.Second)
 		s.want(protocol.TroubleLosingJobs)
-		see(s.t, get(s.Client("ops"), ""), 200, "deleted 7 jobs")
+		see(s.t, get(s.Client("ops"), ""), 200, "deleted 7 records")
 	})
 }
 
@@ -288,12 +289,12 @@ func TestGroupWhoseAuthorIsRevokedCannotWriteDeadLetters(t *testing.T) {
 		_, err = admin.New(s.Ops).Revocations().Add(s.t.Context(), admin.Revocation{Identity: author}, admin.RevokeOptions{})
 		clienttest.Check(s.t, err)
 		s.want(protocol.TroubleNoDeadLetters)
-		see(s.t, get(s.Client("billing"), ""), 200, "!trouble", "!author")
+		see(s.t, get(s.Client("billing"), ""), 200, "!health issue", "!author")
 
 		s.Publish("orders.eu", pagetest.Orders(1)...)
 		s.Reject("billing", "broken")
 		s.want(protocol.TroubleNoDeadLetters, protocol.TroubleDeadJobs)
-		see(s.t, get(ops, "group?name=billing"), 200, "Dead jobs 1 1 of them parked")
+		see(s.t, get(ops, "group?name=billing"), 200, "Dead records 1 1 of them parked")
 
 		// This is the next step that the trouble names.
 		ops.Do("PATCH", "/v1/groups/billing", `{"dead_letter":"orders.secret"}`).Want(200)
@@ -353,7 +354,7 @@ func TestIntendedDelaysAreNoTrouble(t *testing.T) {
 func TestErasureReportsAPostponedJob(t *testing.T) {
 	options := brokertest.Options{Nodes: 3, Change: func(o *node.Options) { o.Replica.EraseWithin = time.Minute }}
 	withTroubleSite(t, options, client.TopicSpec{}, func(s *troubleSite) {
-		logtest.Expect(s.t, "erasure deletes jobs")
+		logtest.Expect(s.t, "erasure deletes records")
 		brief := client.Record{TTL: 5 * time.Second}
 		s.Publish("orders.eu", brief, brief, client.Record{})
 		s.work(func(_ context.Context, job *client.Delivery) error {
@@ -365,7 +366,7 @@ func TestErasureReportsAPostponedJob(t *testing.T) {
 
 		time.Sleep(time.Minute)
 		s.want(protocol.TroubleLosingJobs)
-		see(s.t, get(s.Client("ops"), ""), 200, "Erasure has deleted 1 job ")
+		see(s.t, get(s.Client("ops"), ""), 200, "Erasure has deleted 1 record ")
 
 		// A later round does not count the job again.
 		s.Publish("orders.other", brief)
@@ -474,7 +475,7 @@ func TestAStarvedRankIsStalled(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		s.want(protocol.TroubleStalled)
 		h := webtest.Dial(s.t, s.Leader(), "ops")
-		see(s.t, get(h, "group?name=billing"), 200, "The lowest rank has a backlog of 3 jobs", "orders.urgent 75 s 3",
+		see(s.t, get(h, "group?name=billing"), 200, "The lowest priority has a backlog of 3 records", "orders.urgent 75 s 3",
 			"All others 75 s 3")
 		get(h, "v1/groups/billing").Want(200, `"rank_lags":[{"rank":"orders.urgent","records":3,"seconds":75`,
 			`{"rank":"","records":3,"seconds":75`)

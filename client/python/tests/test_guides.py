@@ -13,15 +13,17 @@ from support import PATIENCE, line, program, running
 from waxwing_mq.testing import Broker
 
 GUIDES = Path(__file__).parents[3] / "docs/guides"
+TUTORIAL_ADMIN = "spiffe://example.org/client/admin"  # The guides show this identity.
+DEV_ADMIN = "spiffe://dev.waxwing.local/client/me"
 
 
 def blocks_of(page: str) -> list[tuple[str, str]]:
     return re.findall(r"^ *```(\w*)\n(.*?)^ *```$", (GUIDES / page).read_text(), re.DOTALL | re.MULTILINE)
 
 
-(FRAME,) = (text for language, text in blocks_of("getting-started.md") if language == "python")
+(FRAME,) = (text for language, text in blocks_of("connecting.md") if language == "python")
 WITH_PYTHON = {page.name for page in GUIDES.glob("*.md") if "```python" in page.read_text()}
-PAGES = sorted(WITH_PYTHON - {"getting-started.md", "celery.md", "kafka.md"})  # Two pages show other libraries.
+PAGES = sorted(WITH_PYTHON - {"connecting.md", "celery.md", "kafka.md"})  # Two pages show other libraries.
 
 
 def test_the_guides_are_found() -> None:
@@ -50,6 +52,7 @@ def test_the_examples_print_what_the_guide_shows(page: str) -> None:
                 continue
 
             want = next(output for kind, output in blocks[i:] if kind == "text")
+            want = want.replace(TUTORIAL_ADMIN, DEV_ADMIN)
             source = FRAME.replace("    ...  # your code\n", textwrap.indent(text, "    "))
             example = stack.enter_context(running(*program(source), env=env))
             if ".consume(" in text or ".respond(" in text:

@@ -94,7 +94,7 @@ export class Client implements AsyncDisposable {
 
   /**
    * Checks that the client reaches a cluster with a majority, as a readiness probe needs it. It connects if it must,
-   * needs no right, and resolves within `timeout`: by default 2,000 ms. It rejects only for wrong options.
+   * needs no permission, and resolves within `timeout`: by default 2,000 ms. It rejects only for wrong options.
    */
   async health(options: CallOptions = {}): Promise<Health> {
     checkOptions(options, callOptions);
@@ -179,7 +179,7 @@ export class Client implements AsyncDisposable {
     return listScheduled(this.#link, options);
   }
 
-  /** Removes a waiting record. It fails with `not_found` if the record was published or cancelled before. */
+  /** Removes a scheduled record. It fails with `not_found` if the record was published or canceled before. */
   async cancelScheduled(id: number, options: CallOptions = {}): Promise<void> {
     checkInteger("id", id);
     await manage(this.#link, `cancel scheduled record ${id}`, options, Kind.scheduleCancel, { id });
@@ -237,11 +237,11 @@ export class Client implements AsyncDisposable {
       if (!reply.failed) return new Received(decodeRecord(reply.record), reply.responder);
 
       wait.uncertain = true; // the handler may have done a part of its work
-      throw new WaxwingError("handler_failed", `${reply.responder} answered: ${reply.text}`);
+      throw new WaxwingError("handler_failed", `${reply.responder} responded with an error: ${reply.text}`);
     });
   }
 
-  /** Answers the requests to a topic or pattern. It resolves when the broker has accepted the responder. */
+  /** Responds to requests on a topic or pattern. It resolves when the broker has accepted the responder. */
   async respond(pattern: string, handler: RequestHandler, options: RespondOptions = {}): Promise<Responder> {
     const answerer = new Answerer(this.#link, pattern, tracedHandler(this.#tracer, handler), options);
     return this.#open(answerer, options.signal);

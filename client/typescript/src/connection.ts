@@ -156,7 +156,7 @@ export class Connection {
 
     const overdueMs = this.#silentMs - (this.#pingedAt ?? Infinity) - answerMs;
     if (overdueMs >= 0 && overdueMs >= this.#uploadMs()) {
-      this.close(new WaxwingError("connection", "the broker does not answer"));
+      this.close(new WaxwingError("connection", "the broker does not respond"));
     }
   }
 

@@ -141,7 +141,7 @@ function changesOf(settings: object): Keys {
   return { spec, reset: Object.keys(spec).filter((key) => isZero(spec[key])) };
 }
 
-/** Changes need the right `manage`. In a list, the timeout applies to each page. */
+/** Changes need the `manage` permission. In a list, the timeout applies to each page. */
 export class Topics {
   readonly #link: () => Link;
 
@@ -167,7 +167,7 @@ export class Topics {
     return this.#info("describe", { signal, timeout }, Kind.topicGet, { name });
   }
 
-  /** Yields the topics that match the pattern and on which the caller has any right, sorted by name. */
+  /** Yields the topics that match the pattern and on which the caller has any permission, sorted by name. */
   list(pattern = ">", options: CallOptions = {}): AsyncGenerator<TopicInfo, void> {
     return pages("topics", topicShape, (last) =>
       manage(this.#link(), "list topics", options, Kind.topicList, { pattern, from: last?.name }),
@@ -181,12 +181,12 @@ export class Topics {
     return this.#info("alter", { signal, timeout }, Kind.topicAlter, { name, ...changesOf(settings) });
   }
 
-  /** Deletes all records so far. Offsets are not used again. After a lost answer, the outcome is `unknown`. */
+  /** Deletes all records so far. Offsets are not used again. After a lost response, the outcome is `unknown`. */
   purge(name: string, options: CallOptions = {}): Promise<TopicInfo> {
     return this.#info("purge", options, Kind.topicPurge, { name });
   }
 
-  /** Removes the topic and its records. After a lost answer, the outcome is `unknown`. */
+  /** Removes the topic and its records. After a lost response, the outcome is `unknown`. */
   async delete(name: string, options: CallOptions = {}): Promise<void> {
     await manage(this.#link(), `delete topic ${name}`, options, Kind.topicDelete, { name });
   }
@@ -198,7 +198,7 @@ export class Topics {
 }
 
 /**
- * Changes need the right `manage`. Only `describe` and `list` measure `lag` and `members`. In a list, the timeout
+ * Changes need the `manage` permission. Only `describe` and `list` measure `lag` and `members`. In a list, the timeout
  * applies to each page.
  */
 export class Groups {
@@ -260,7 +260,7 @@ export class Groups {
     return this.#info("resume", options, Kind.groupPause, { name });
   }
 
-  /** Removes the group, and its members fail with `not_found`. After a lost answer, the outcome is `unknown`. */
+  /** Removes the group, and its members fail with `not_found`. After a lost response, the outcome is `unknown`. */
   async delete(name: string, options: CallOptions = {}): Promise<void> {
     await manage(this.#link(), `delete group ${name}`, options, Kind.groupDelete, { name });
   }

@@ -39,7 +39,7 @@ export interface ClientOptions {
    */
   compression?: boolean | undefined;
   /**
-   * The client publishes for a worker that gets its jobs from another client. It may then fill a queue that its
+   * The client publishes for a worker that gets its records from another client. It may then fill a queue that its
    * identity may consume to twice the limit, and gets `limit` beyond that. Default: false.
    */
   worker?: boolean | undefined;

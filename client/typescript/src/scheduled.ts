@@ -16,7 +16,7 @@ export interface ScheduledRecord {
 }
 
 export interface ListScheduledOptions extends CallOptions {
-  /** Lists the records of all identities, which needs the right `admin`. */
+  /** Lists the records of all identities, which needs the `admin` permission. */
   all?: boolean | undefined;
 }
 

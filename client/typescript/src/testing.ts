@@ -23,10 +23,10 @@ export interface Broker extends AsyncDisposable {
   options: { servers: string[]; certFile: string; keyFile: string; caFile: string };
   /** The same settings as environment variables, for other processes. */
   env: Record<"WAXWING_SERVER" | "WAXWING_CERT" | "WAXWING_KEY" | "WAXWING_CA" | "WAXWING_CONFIG_DIR", string>;
-  /** The folder with the broker's data and the CA. */
+  /** The directory with the broker's data and the CA. */
   dir: string;
   nodes: { id: string; pid: number; client: string; https: string; kafka: string }[];
-  /** Ends the broker, and removes its folder. */
+  /** Ends the broker, and removes its directory. */
   stop(): Promise<void>;
 }
 

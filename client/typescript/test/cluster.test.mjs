@@ -65,7 +65,7 @@ test("an idle worker and a publisher leave a frozen node", async (t) => {
   try {
     assert.equal((await publisher.publish("t", "after")).offset, 1);
     await until("the worker has moved", () => got.includes("after"));
-    assert.match(worker.warnings[0].message, /does not answer/);
+    assert.match(worker.warnings[0].message, /does not respond/);
     assert.ok(ticks <= 60, `it took ${ticks / 4} s`);
   } finally {
     clearInterval(ticker);

@@ -7,6 +7,8 @@ import { startBroker } from "waxwing-mq/testing";
 import { after, binary, exec, node, root, test } from "./support.mjs";
 
 const guides = join(root, "../../docs/guides");
+const tutorialAdmin = "spiffe://example.org/client/admin"; // The guides show this identity.
+const devAdmin = "spiffe://dev.waxwing.local/client/me";
 const isExample = (block) => block.language === "ts";
 
 function blocksOf(page) {
@@ -14,8 +16,8 @@ function blocksOf(page) {
   return [...matches].map(([, language, text], i) => ({ language, text, name: `${page}-${i}` }));
 }
 
-const frames = blocksOf("getting-started.md").filter(isExample);
-const pages = readdirSync(guides).filter((page) => page !== "getting-started.md" && blocksOf(page).some(isExample));
+const frames = blocksOf("connecting.md").filter(isExample);
+const pages = readdirSync(guides).filter((page) => page !== "connecting.md" && blocksOf(page).some(isExample));
 assert.equal(frames.length, 1);
 assert.ok(pages.length >= 5, `only these guides have examples: ${pages}`);
 
@@ -65,7 +67,8 @@ for (const page of pages) {
       if (block.language === "") await runCommands(block.text, env);
       if (!isExample(block)) continue;
 
-      const want = blocks.slice(i).find(({ language }) => language === "text").text;
+      const shown = blocks.slice(i).find(({ language }) => language === "text").text;
+      const want = shown.replaceAll(tutorialAdmin, devAdmin);
       const args = [`${block.name}.mjs`];
       if (/\.(consume|respond)\(/.test(block.text)) {
         services.push({ service: node(t, args, broker.env, cwd), want });

@@ -21,7 +21,7 @@ const (
 	callsMax     = 16              // concurrent calls, including abandoned ones: each may hold a thread
 )
 
-var errStuck = fmt.Errorf("the bucket has not answered for %v", stuckAfter)
+var errStuck = fmt.Errorf("the bucket has not responded for %v", stuckAfter)
 
 // detach runs work that uses the bucket, and returns soon after ctx ends, even if work hangs. So work must change
 // nothing once ctx has ended, and the caller may use its results only if there is no error.

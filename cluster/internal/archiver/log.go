@@ -130,9 +130,9 @@ func (a *Archiver) putLog(ctx context.Context) (more bool, err error) {
 }
 
 func (a *Archiver) logGap(from, to uint64) {
-	a.Logger.Error("the archive gets a gap: entries left the raft log before they were uploaded; times within the gap "+
-		"cannot be restored; the leader ends it by itself with a new base (full backup); if uploads fail, see "+
-		"docs/runbooks/archive.md", "from", from, "to", to)
+	a.Logger.Error("the archive gets a gap: entries left the Raft log before they were uploaded; times within the gap "+
+		"cannot be restored; the leader ends it by itself with a new base (full backup); if uploads "+
+		"fail, see docs/runbooks/archive.md", "from", from, "to", to)
 }
 
 // extend adds entries to a chain.

@@ -278,8 +278,8 @@ func (a *Archiver) get(ctx context.Context, name string, read func(io.Reader) er
 // ignores reports whether an object is unusable, and logs a warning if so.
 func (a *Archiver) ignores(err error) bool {
 	if isUnusable(err) {
-		a.Logger.Warn("an object in the archive is damaged or not from a node, and is ignored; check who can write to "+
-			"the bucket", "error", err)
+		a.Logger.Warn("an object in the archive is corrupt or not from a node, and is ignored; check who can write "+
+			"to the bucket", "error", err)
 	}
 	return isUnusable(err)
 }

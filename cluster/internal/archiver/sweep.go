@@ -17,7 +17,7 @@ const (
 	sweepSegments = 1000 // how many segment objects one sweep lists, which takes one request
 )
 
-var errSlowSweep = errors.New("the bucket deletes old objects too slowly, or does not answer")
+var errSlowSweep = errors.New("the bucket deletes old objects too slowly, or does not respond")
 
 // Errors that make a leader survey the bucket again.
 var (

@@ -36,7 +36,7 @@ func Numbers(list ...*uint64) Item {
 }
 
 // ErrDamaged is wrapped by every error about a checkpoint that is damaged.
-var ErrDamaged = errors.New("the checkpoint (the saved state of topics, groups and producers) is damaged")
+var ErrDamaged = errors.New("the checkpoint (the saved state of topics, groups and producers) is corrupt")
 
 // Errorf returns an error that wraps ErrDamaged.
 func Errorf(text string, args ...any) error {

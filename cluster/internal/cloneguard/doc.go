@@ -1,5 +1,5 @@
 // Package cloneguard stops all deletions in the bucket while another cluster with this one's ID may need its objects.
-// Such a cluster comes from a copy of the data folders. docs/internals/archive.md has the reasons.
+// Such a cluster comes from a copy of the data folders. docs/internals/recovery.md has the reasons.
 //
 //   - A leader that finds an object under its ID that its cluster has not written has a conflict. It writes a conflict
 //     marker into the bucket, and another one at each interval for as long as the conflict lasts.

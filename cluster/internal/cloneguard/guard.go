@@ -200,7 +200,8 @@ func (g *Guard) Problem() error {
 
 func stoppedBy(evidence string) error {
 	return fmt.Errorf("%w, because another cluster with this ID may use the bucket, or this cluster was started from "+
-		"an old copy of its data folders: see the object %.200q; when only this cluster is left, run: waxwing archive resume",
+		"an old copy of its data directories: see the object %.200q; when only this cluster is left, run: "+
+		"waxwing archive resume",
 		ErrStopped, evidence)
 }
 

@@ -128,7 +128,7 @@ func (c *Client) State(ctx context.Context, to raft.ServerAddress) (*protocol.No
 
 	s, ok := answer.(*protocol.NodeState)
 	if !ok {
-		return nil, fmt.Errorf("node %s answers with %v", conn.Node(), answer.Kind())
+		return nil, fmt.Errorf("node %s responded with %v", conn.Node(), answer.Kind())
 	}
 
 	// The other node read its clock about half a round trip ago.
@@ -155,7 +155,7 @@ func (c *Client) Find(ctx context.Context, to raft.ServerAddress, names []string
 	case *protocol.Error:
 		return fmt.Errorf("node %s %w: %s", conn.Node(), ErrNotFound, answer.Text)
 	default:
-		return fmt.Errorf("node %s answers with %v", conn.Node(), answer.Kind())
+		return fmt.Errorf("node %s responded with %v", conn.Node(), answer.Kind())
 	}
 }
 

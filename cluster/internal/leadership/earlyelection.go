@@ -169,7 +169,7 @@ func setTimeouts(node *raftnode.Node, log *slog.Logger, heartbeat, election time
 	c.HeartbeatTimeout = heartbeat
 	c.ElectionTimeout = election
 	if err := r.ReloadConfig(c); err != nil {
-		log.Error("raft's timeouts were not changed, so elections may be slower or more frequent; report this bug",
+		log.Error("Raft's timeouts were not changed, so elections may be slower or more frequent; report this bug",
 			"error", err)
 	}
 }

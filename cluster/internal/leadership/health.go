@@ -41,7 +41,7 @@ type HealthOptions struct {
 
 // HealthMonitor makes a leader that is alive, but cannot do its work, transfer leadership: its disk is full or slow, it
 // applies nothing, or its wrong clock shuts a voter out. Each node tells the leader when its disk gets full, so that
-// the leader takes no publishes for which only a minority has room (docs/internals/retention.md).
+// the leader takes no publishes for which only a minority has room (docs/internals/storage.md).
 type HealthMonitor struct {
 	options HealthOptions
 	full    atomic.Pointer[string] // names of nodes with full disks, if the others are no majority; else nil

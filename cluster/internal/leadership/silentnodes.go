@@ -51,14 +51,14 @@ func (r *SilenceReporter) check(node string, s silence) silence {
 	progress := r.Progress.Of(node)
 	if progress.At.After(s.lastAnswer) {
 		if s.length >= silentAfter {
-			r.Logger.Warn("a node answers again", "peer", node, "after", s.length.String())
+			r.Logger.Warn("a node is responding again", "peer", node, "after", s.length.String())
 		}
 		return silence{lastAnswer: progress.At}
 	}
 
 	s.length += healthInterval
 	if s.length%logrepeat.Interval == silentAfter {
-		r.Logger.Warn("a node does not answer; check its process, and the network to its peer port", "peer", node,
+		r.Logger.Warn("a node does not respond; check its process, and the network to its peer port", "peer", node,
 			"for", s.length.String(), "error", cmp.Or(progress.Err, errUnanswered))
 	}
 	return s

@@ -26,7 +26,7 @@ const (
 )
 
 // ErrNoVoter says that no other voter answers.
-var ErrNoVoter = errors.New("no other voter answers")
+var ErrNoVoter = errors.New("no other voter responds")
 
 // Choice says which nodes may become leader.
 type Choice bool
@@ -113,7 +113,7 @@ func (t *Transferer) StepDown(ctx context.Context) {
 
 	for ctx.Err() == nil && t.Node.IsLeader() {
 		if err := t.try(ctx); errors.Is(err, ErrNoVoter) || err != nil && t.Control == nil {
-			t.Logger.Info("leadership is not transferred: no other voter answers")
+			t.Logger.Info("leadership is not transferred: no other voter responds")
 			return
 		}
 	}
@@ -209,7 +209,7 @@ func (t *Transferer) check(ctx context.Context, s raft.Server) (c candidate) {
 	state, err := t.Control.FollowerState(ctx, s.Address)
 	switch {
 	case err != nil:
-		c.err = fmt.Errorf("it does not answer: %w", err)
+		c.err = fmt.Errorf("it does not respond: %w", err)
 		return c
 	case state.Figures.Leader != t.Node.ID():
 		c.err = errors.New("it does not follow this node")

@@ -71,7 +71,7 @@ func (c *Changer) Change(ctx context.Context, auth propose.AuthVersion, want *pr
 	err error) {
 	if c.options.Control == nil && want.Action != protocol.ActionClock && want.Action != protocol.ActionFinalize {
 		return 0, refusal(protocol.CodeInvalid,
-			"this node is alone; to add nodes, list it and them in cluster.join, restart it with the same data folder, "+
+			"this node is alone; to add nodes, list it and them in cluster.join, restart it with the same data directory, "+
 				"and run waxwing cluster join")
 	}
 
@@ -125,7 +125,7 @@ func (c *Changer) try(ctx context.Context, l leader.Info, request *protocol.Memb
 	case *protocol.Error:
 		return 0, changeError(l.ID, a)
 	}
-	return 0, propose.UnknownAfter(fmt.Errorf("node %s answers with %v", l.ID, answer.Kind()))
+	return 0, propose.UnknownAfter(fmt.Errorf("node %s responded with %v", l.ID, answer.Kind()))
 }
 
 // changeError converts an error of the leader.
@@ -214,8 +214,8 @@ func (c *Changer) join(ctx context.Context, request *protocol.MemberChange) (uin
 		return 0, refusal(protocol.CodeConflict, "node %s is still being removed; try again", request.Node)
 	}
 	if next.Standby && request.Action != protocol.ActionStandby {
-		return 0, refusal(protocol.CodeConflict, "node %s is a standby; to move it, add --standby; to let it vote, "+
-			"remove it and join it with an empty data folder", request.Node)
+		return 0, refusal(protocol.CodeConflict, "node %s is a standby; to move it, add --standby; to let it vote, remove "+
+			"it and join it with an empty data directory", request.Node)
 	}
 
 	// The node itself is not counted, so that a member of a full cluster can still change its address.
@@ -288,7 +288,7 @@ func (c *Changer) checkJoin(ctx context.Context, request *protocol.MemberChange,
 	server, votes := raftnode.Find(c.options.Node.Voters(), request.Node)
 	if _, address, _ := raftnode.SplitAddress(server.Address); err != nil && votes && address != request.Address {
 		if _, lost := c.options.Control.State(ctx, server.Address); lost == nil {
-			return refusal(protocol.CodeConflict, "node %s answers at %s, and not at %s (%v); start it there first",
+			return refusal(protocol.CodeConflict, "node %s responds at %s, and not at %s (%v); start it there first",
 				request.Node, address, request.Address, err)
 		}
 	}
@@ -365,8 +365,8 @@ func (c *Changer) remove(ctx context.Context, request *protocol.MemberChange) (u
 
 	// The removal is committed, so the request has succeeded. The Reconciler finishes it in the background.
 	if err != nil {
-		c.options.Logger.Warn("the node is to be removed, but still in raft's configuration; retrying; no action is needed "+
-			"while a majority of the nodes runs",
+		c.options.Logger.Warn("the node is to be removed, but still in Raft's configuration; retrying; no action is "+
+			"needed while a majority of the nodes runs",
 			"removed", request.Node, "error", err)
 	}
 	return index, nil

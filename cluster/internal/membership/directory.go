@@ -66,7 +66,7 @@ func (d *Directory) CheckHello(h *protocol.PeerHello) error {
 	retired := m.Retired(h.Disk) || slices.Contains(d.promises.Known().Retired, h.From+"/"+h.Disk)
 	if disk != h.Disk && retired {
 		return &peer.RefusedError{Code: protocol.CodeRemoved, Text: fmt.Sprintf(
-			"disk %s of node %s was removed from the cluster, or replaced; the node needs an empty data folder", h.Disk,
+			"disk %s of node %s was removed from the cluster, or replaced; the node needs an empty data directory", h.Disk,
 			h.From)}
 	}
 
@@ -158,8 +158,9 @@ func (d *Directory) Advice() string {
 	}
 
 	return fmt.Sprintf("%d of %d voters have lost their disks (%s), so nothing is replaced: the others may lack "+
-		"acknowledged records. If the old disks exist, start the nodes with them. Otherwise stop the node with the longest "+
-		"log, run 'waxwing cluster recover' on its data folder, start it, and add the others with 'waxwing cluster join'",
+		"acknowledged records. If the old disks exist, start the nodes with them. Otherwise stop the node with the "+
+		"longest log, run 'waxwing cluster recover' on its data directory, start it, and add the others with 'waxwing "+
+		"cluster join'",
 		len(lost), len(voters), strings.Join(lost, ", "))
 }
 

@@ -72,7 +72,7 @@ func (l *Lister) List(ctx context.Context) *protocol.Cluster {
 		}
 
 		// A standby cannot depose the leader. If its term is higher, it stays behind until the next election
-		// (docs/internals/members.md).
+		// (docs/internals/raft.md).
 		if term := l.options.Node.Leader().Get().Term; !m.Voter && term > 0 && m.Term > term && m.Leader == "" {
 			m.Stuck = fmt.Sprintf("it is in term %d, and refuses the leader of term %d; run 'waxwing cluster "+
 				"transfer-leader', which begins the next term, or replace its disk", m.Term, term)
@@ -116,13 +116,13 @@ func adviceWithoutLeader(members []protocol.MemberInfo) string {
 	}
 
 	if answer := voters - len(silent); answer <= voters/2 && len(silent) > 0 {
-		return fmt.Sprintf("%d of %d voters answer, and %d are needed; start %s, or check the network to their peer "+
+		return fmt.Sprintf("%d of %d voters respond, and %d are needed; start %s, or check the network to their peer "+
 			"ports. Only if their disks are lost, see 'waxwing cluster recover --help'", answer, voters, voters/2+1,
 			strings.Join(silent, ", "))
 	}
 
-	return "a majority answers, so an election may be running; if this lasts, check that the voters reach each other's " +
-		"peer ports, and read their logs"
+	return "a majority responds, so an election may be running; if this lasts, check that the voters reach each " +
+		"other's peer ports, and read their logs"
 }
 
 // fill asks a member for its figures and stores them in m. If that fails, m.Error says why.
@@ -152,7 +152,7 @@ func (l *Lister) fill(ctx context.Context, m *protocol.MemberInfo) {
 	}
 
 	if err != nil {
-		m.Error, _, _ = strings.Cut("no answer: "+err.Error(), "\n") // later lines are about closing the link
+		m.Error, _, _ = strings.Cut("no response: "+err.Error(), "\n") // later lines are about closing the link
 		return
 	}
 	m.NodeFigures = s.Figures

@@ -38,7 +38,8 @@ func (r *Removal) OnRefused(links *peer.Links, node string, refused *peer.Refuse
 	err := fmt.Errorf("%w; node %s says: %s", datadir.ErrOutdated, node, refused.Text)
 	links.Suspend(err) // no vote from now on, even if the rest fails
 	if failed := r.dir.MarkOutdated(refused.Text); failed != nil {
-		r.options.Logger.Warn("the data folder could not be marked as outdated; do not start the node with this folder again",
+		r.options.Logger.Warn("the data directory could not be marked as outdated; do not start the node with this "+
+			"directory again",
 			"error", failed)
 	}
 	r.fail(err)

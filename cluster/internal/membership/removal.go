@@ -39,8 +39,8 @@ func (r *Removal) Run(ctx context.Context) {
 
 	r.options.Logger.Warn("removed", "error", datadir.ErrRemoved)
 	if err := r.dir.MarkRemoved(); err != nil {
-		r.options.Logger.Warn("the data folder could not be marked as that of a removed node; empty it before you start "+
-			"the node again", "error", err)
+		r.options.Logger.Warn("the data directory could not be marked as that of a removed node; empty it before you "+
+			"start the node again", "error", err)
 	}
 	close(r.removed)
 }

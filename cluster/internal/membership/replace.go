@@ -34,9 +34,9 @@ func (c *Changer) replace(ctx context.Context, node, by string) (uint64, error) 
 	case err == nil:
 		return 0, refusal(protocol.CodeConflict, "node %s has its disk and votes; there is nothing to replace", node)
 	case !lost || !other.Empty:
-		return 0, refusal(protocol.CodeConflict, "node %[1]s has not answered with an empty disk (%[3]v); if its "+
-			"data is really lost, start node %[1]s with an empty data folder at %[2]s first; "+
-			"for another address, run waxwing cluster remove %[1]s, and then waxwing cluster join", node, m.Peer, err)
+		return 0, refusal(protocol.CodeConflict, "node %[1]s has not responded with an empty disk (%[3]v); if its data is "+
+			"really lost, start node %[1]s with an empty data directory at %[2]s first; for another address, run waxwing "+
+			"cluster remove %[1]s, and then waxwing cluster join", node, m.Peer, err)
 	}
 
 	if err := c.checkReplace(ctx, m, list); err != nil {
@@ -69,7 +69,7 @@ func (c *Changer) checkReplace(ctx context.Context, m *protocol.MemberInfo, list
 
 	voters := c.options.Node.Voters()
 	if server, _ := raftnode.Find(voters, m.ID); raftnode.Disk(server.Address) == "" {
-		return refusal(protocol.CodeConflict, "raft's configuration does not name the disk of node %s yet; try again", m.ID)
+		return refusal(protocol.CodeConflict, "Raft's configuration does not name the disk of node %s yet; try again", m.ID)
 	}
 	if inContact := c.countFollowing(ctx, raftnode.Without(voters, m.ID)); inContact <= len(voters)/2 {
 		return refusal(protocol.CodeConflict, "without node %s only %d of %d voters are in contact; bring one back first",

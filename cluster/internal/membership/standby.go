@@ -13,7 +13,7 @@ import (
 )
 
 // A standby is a member whose Standby flag is set in the replicated state. The Reconciler never promotes it, and
-// demotes it if it is a voter (docs/internals/members.md).
+// demotes it if it is a voter (docs/internals/raft.md).
 
 // prepareStandby checks that the cluster keeps a majority without the vote of a node. If that node is this leader, it
 // transfers leadership and returns ErrNotLeader, so that the request goes to the next leader.

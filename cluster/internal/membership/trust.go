@@ -16,7 +16,7 @@ type reportedMembers struct {
 }
 
 // Trusts reports whether another node may lead this node, stop it, or tell it who the members are
-// (docs/internals/members.md). Only voters are trusted, according to this node's log or to the report of a trusted
+// (docs/internals/raft.md). Only voters are trusted, according to this node's log or to the report of a trusted
 // node.
 func (d *Directory) Trusts(node string) bool {
 	servers := d.options.Node.Servers()

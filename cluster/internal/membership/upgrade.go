@@ -32,7 +32,7 @@ func notReadyFor(version format.ClusterVersion, members []protocol.MemberInfo) (
 		}
 		switch {
 		case m.Error != "":
-			reasons = append(reasons, fmt.Sprintf("node %s does not answer, so start or remove it", m.ID))
+			reasons = append(reasons, fmt.Sprintf("node %s does not respond, so start or remove it", m.ID))
 		case format.ClusterVersion(m.ClusterVersionMax) < version:
 			reasons = append(reasons, fmt.Sprintf("node %s runs a program that knows only version %d, so upgrade it",
 				m.ID, m.ClusterVersionMax))

@@ -1,6 +1,6 @@
 // Package offloader moves old records of tiered topics to the bucket, applies retention to them there, and deletes
 // objects that nothing needs any more. It works on the leader. Package tier has the formats, and
-// docs/internals/tiering.md the reasons.
+// docs/internals/recovery.md the reasons.
 //
 //   - Disks drop records only through a command. The leader proposes it after it has uploaded the object, has read it
 //     back, and a majority of the voters has found it.

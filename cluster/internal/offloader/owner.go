@@ -41,8 +41,8 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 	case err != nil:
 		return own, err
 	case successor != "" && epoch >= view.Epoch():
-		return own, fmt.Errorf("cluster %.64q has taken over the tier, so this cluster deletes no tiered records from the "+
-			"bucket; run only one of the two; if the other is gone for good, delete %s from the bucket",
+		return own, fmt.Errorf("cluster %.64q has taken over tiered storage, so this cluster deletes no tiered records "+
+			"from the bucket; run only one of the two; if the other is gone permanently, delete %s from the bucket",
 			successor, tier.SuccessorPrefix(self))
 	case view.Fencing().ReplacedBy != "":
 		return own, errors.New("this cluster is fenced (replaced by another one), so it deletes no tiered records from " +
@@ -85,8 +85,8 @@ func (o *Offloader) ownership(ctx context.Context) (own ownership, _ error) {
 		}
 
 		if why == "" && restorable != "" {
-			why = fmt.Sprintf("the archive of cluster %s may need them; delete its folder %[1]s/ from the bucket once you "+
-				"will not restore from that archive any more",
+			why = fmt.Sprintf("the archive of cluster %s may need them; delete its directory %[1]s/ from the bucket once you "+
+				"no longer need to restore from that archive",
 				restorable)
 		}
 

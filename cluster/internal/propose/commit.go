@@ -101,7 +101,7 @@ func (q *Queue) append(ctx context.Context, batch []command) (wait func() []Repl
 		c := &batch[i]
 
 		// The whole batch waits while a stale command is authorized again, so that no later command overtakes it
-		// (docs/internals/policy.md).
+		// (docs/internals/identity.md).
 		for c.recheck != nil && c.auth.OlderThan(auth) && ctx.Err() == nil {
 			c.renew(ctx)
 		}

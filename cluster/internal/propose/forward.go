@@ -143,7 +143,7 @@ func (q *Queue) onForwarded(from string, m protocol.Message) error {
 	for i := range f.Answers {
 		r, err, decodeErr := DecodeAnswer(from, &f.Answers[i])
 		if decodeErr != nil {
-			return fmt.Errorf("answer %d: %w", i, decodeErr)
+			return fmt.Errorf("response %d: %w", i, decodeErr)
 		}
 		if errors.Is(err, ErrShutdown) && isRejected(err) { // the leader stops: the next one may take the command
 			err = RejectedBy(fmt.Errorf("%w: %w", ErrNotLeader, err))
@@ -170,7 +170,7 @@ func (q *Queue) awaitSilence(ctx context.Context, link *peer.Link) error {
 		}
 		q.mu.Unlock()
 	}
-	return fmt.Errorf("the leader has answered no command for %v", leaderWait)
+	return fmt.Errorf("the leader has not responded to any command for %v", leaderWait)
 }
 
 // drain waits until nothing is in flight, or ctx ends.

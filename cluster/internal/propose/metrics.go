@@ -16,15 +16,15 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	auto := promauto.With(r)
 	m := &Metrics{
 		sent: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_sent_total",
-			Help: "Commands that this node sent to the leader."}),
+			Help: "Writes that this node forwarded to the leader."}),
 		unknown: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_unknown_total",
-			Help: "Commands that were sent to the leader and not answered when the link ended."}),
+			Help: "Forwarded writes whose outcome is unknown because the link ended."}),
 		rejected: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_rejected_total",
-			Help: "Commands that were never sent: no leader in time, or the node stops."}),
+			Help: "Writes not forwarded because no leader was found in time or the node was stopping."}),
 		received: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_forward_received_total",
-			Help: "Commands that other nodes forwarded to this one."}),
+			Help: "Writes that other nodes forwarded to this node."}),
 		refused: auto.NewCounterVec(prometheus.CounterOpts{Name: "waxwing_forward_refused_total",
-			Help: "Forwarded commands that were refused before they were proposed, by reason."}, []string{"reason"}),
+			Help: "Forwarded writes that this node rejected before proposing them."}, []string{"reason"}),
 	}
 
 	m.refused.WithLabelValues(codeOf(nil).String())

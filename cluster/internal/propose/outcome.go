@@ -27,7 +27,7 @@ func (o Outcome) String() string {
 var (
 	ErrNotLeader      = errors.New("this node is not the leader")
 	ErrOverloaded     = errors.New("the leader did not take the command in time")
-	ErrStalled        = errors.New("the disk does not answer")
+	ErrStalled        = errors.New("the disk does not respond")
 	ErrShutdown       = errors.New("the node is stopping")
 	ErrLeadershipLost = errors.New("leadership was lost before the command was known to be committed")
 	ErrFailed         = errors.New("the log failed")

@@ -94,7 +94,7 @@ func (a *Async) writeLoop() {
 		err := a.LogStore.StoreLogs(logs)
 		a.mu.Lock()
 		if err != nil {
-			a.err = fmt.Errorf("write the raft log: %w", err)
+			a.err = fmt.Errorf("write the Raft log: %w", err)
 		} else {
 			a.pending = a.pending[len(logs):]
 			if len(a.pending) == 0 {

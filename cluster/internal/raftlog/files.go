@@ -36,7 +36,7 @@ func (f *logFiles) Create(dir, name string, size uint64) (types.WritableFile, er
 		}
 	}
 	if err != nil {
-		err = fmt.Errorf("raft log: next file: %w", err)
+		err = fmt.Errorf("prepare the next Raft log file: %w", err)
 		f.fail(err)
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func unreadable(err error) error {
 func (f *logFiles) Delete(dir, name string) error {
 	err := f.VFS.Delete(dir, name)
 	if err != nil {
-		err = fmt.Errorf("raft log: delete a file: %w", err)
+		err = fmt.Errorf("delete a Raft log file: %w", err)
 		f.fail(err)
 	}
 	return err

@@ -23,9 +23,8 @@ import (
 
 var (
 	// ErrCorrupt is wrapped by every error about a damaged log.
-	ErrCorrupt = errors.New("the raft log is damaged; restore the data folder from a copy " +
-		"(in a cluster that still has a majority, start this node with an empty data folder instead, and run waxwing " +
-		"cluster replace NODE)")
+	ErrCorrupt = errors.New("the Raft log is corrupt; restore the data directory from a copy (in a cluster that still " +
+		"has a majority, start this node with an empty data directory instead, and run waxwing cluster replace NODE)")
 
 	// ErrDiskUnreadable says that the disk does not return what was written.
 	ErrDiskUnreadable = errors.New("the disk cannot be read")
@@ -88,7 +87,7 @@ func (l *Log) fail(operation string, err error) error {
 	if err == nil || errors.Is(err, wal.ErrClosed) {
 		return err
 	}
-	err = fmt.Errorf("raft log: %s: %w", operation, err)
+	err = fmt.Errorf("access the Raft log: %s: %w", operation, err)
 	l.failed.CompareAndSwap(nil, &err)
 	l.options.OnFatal(err)
 	return err
@@ -99,14 +98,14 @@ func (l *Log) fail(operation string, err error) error {
 func (l *Log) write(operation, point string, step func() error) error {
 	if first := l.failed.Load(); first != nil {
 		l.options.OnFatal(*first) // it waits for the end of the process; raft would panic at the error
-		return fmt.Errorf("raft log: %s: refused after an earlier failure: %w", operation, *first)
+		return fmt.Errorf("access the Raft log: %s: refused after an earlier failure: %w", operation, *first)
 	}
 	defer l.Writes.End(l.Writes.Begin())
 	return l.fail(operation, failpoint.Step(point, step))
 }
 
 // Check makes sure that the log has lost no entries, before raft uses it. It compares the bounds of the log with the
-// newest sealed segment (docs/internals/catchup.md, rule 8) and with the watermark.
+// newest sealed segment (docs/internals/storage.md, rule 8) and with the watermark.
 func (l *Log) Check() error {
 	first, last, err := l.Bounds()
 	if err == nil {
@@ -175,7 +174,7 @@ func (l *Log) checkSealed(first, last uint64) error {
 	return nil
 }
 
-// checkInstalled corrects fit if the newest segment came from another node (docs/internals/catchup.md, rule 8).
+// checkInstalled corrects fit if the newest segment came from another node (docs/internals/storage.md, rule 8).
 // The log may then begin right after the segment, or be empty. A log that ends earlier, or has another term there,
 // dates from before the install: the node crashed before raft emptied it. Emptying it now is safe, because the segments
 // have everything that was committed up to that point.
@@ -212,8 +211,8 @@ func (l *Log) AllowWipe(index uint64) {
 
 // errRestartNeeded ends the node after an install that replaced entries after its own index, or one of another term at
 // that index: raft would still believe that it has them (hashicorp/raft#697).
-var errRestartNeeded = errors.New("data from the leader replaced entries that were never committed, and raft must " +
-	"start anew; start the node again, nothing is lost")
+var errRestartNeeded = errors.New("data from the leader replaced entries that were never committed, so Raft must " +
+	"restart; start the node again, nothing is lost")
 
 // wipeReplaced is raft's deletion after an install: the whole log, at once.
 func (l *Log) wipeReplaced(from, to, index uint64) error {
@@ -302,7 +301,7 @@ func (l *Log) LastIndex() (uint64, error)  { return l.wal.LastIndex() }
 
 // GetLog reads and checks an entry. Below the first index it returns raft.ErrLogNotFound itself: raft-wal would still
 // find deleted entries in its newest file, and raft compares the error with ==. The entry of the sealed point is known
-// even if the log begins after it (docs/internals/catchup.md, rule 9).
+// even if the log begins after it (docs/internals/storage.md, rule 9).
 func (l *Log) GetLog(index uint64, out *raft.Log) error {
 	first, err := l.wal.FirstIndex()
 	if err != nil {
@@ -387,11 +386,11 @@ func (l *Log) StoreLogs(entries []*raft.Log) error {
 }
 
 // errNeeded refuses a deletion that only DeleteBefore may do.
-var errNeeded = errors.New("raft wants to delete entries that the sealed segments need")
+var errNeeded = errors.New("refused to delete Raft entries that the sealed segments need")
 
 // DeleteRange is called by raft to delete entries that were never committed, or to empty the log after an install. Any
 // other deletion that reaches down to the sealed point is fatal, because it would lose acknowledged entries
-// (docs/internals/catchup.md, rule 5).
+// (docs/internals/storage.md, rule 5).
 func (l *Log) DeleteRange(from, to uint64) error {
 	if index := l.replacedTo.Swap(0); index > 0 {
 		return l.wipeReplaced(from, to, index)

@@ -38,7 +38,7 @@ const Comparing = "the history of this node is being compared first"
 const NearAgain = "the node is near again"
 
 // LinkFailed is the message about a link with raft's requests that has not ended cleanly.
-const LinkFailed = "a raft link from another node has failed"
+const LinkFailed = "a Raft link from another node has failed"
 
 // failedRequests are the messages that raft logs as errors while another node is away. Package leadership has one
 // warning for all of them.

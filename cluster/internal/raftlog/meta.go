@@ -261,4 +261,4 @@ func parseMeta(b []byte) (c metaContents, err error) {
 }
 
 // errReadOnly refuses writes to the log of a stopped node.
-var errReadOnly = errors.New("the folder is open for reading only")
+var errReadOnly = errors.New("the directory is open read-only")

@@ -37,13 +37,13 @@ func Open(o Options) (*Log, error) {
 
 	w, err := openWAL(&o, next, l.meta)
 	if err != nil {
-		return nil, fmt.Errorf("raft log: %w", corrupt(err))
+		return nil, fmt.Errorf("open the Raft log: %w", corrupt(err))
 	}
 
 	l.wal = &guardedWAL{wal: w}
 	l.watermark, err = openWatermark(o.Dir)
 	if l.watermark == nil {
-		return nil, errors.Join(fmt.Errorf("raft log: %w", err), w.Close())
+		return nil, errors.Join(fmt.Errorf("open the Raft log: %w", err), w.Close())
 	}
 
 	l.watermarkErr = err // reported by Check, so that a recovery can call AcceptLoss first
@@ -64,7 +64,7 @@ func (l *Log) CheckAndSync() error {
 		return err
 	}
 	if err := SyncFiles(l.options.Dir); err != nil {
-		return fmt.Errorf("raft log: %w", err)
+		return fmt.Errorf("open the Raft log: %w", err)
 	}
 	last, err := l.LastIndex()
 	if err == nil {

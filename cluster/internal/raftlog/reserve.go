@@ -53,7 +53,7 @@ func (r *Reserve) Refill(s storage.Space) error {
 		err = removeIfThere(r.name)
 	}
 	if err != nil {
-		return fmt.Errorf("reserve of the raft log: %w", err)
+		return fmt.Errorf("reserve space for the Raft log: %w", err)
 	}
 	return nil
 }

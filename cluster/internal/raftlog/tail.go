@@ -125,7 +125,7 @@ func openWAL(o *Options, next *nextAppend, meta *MetaStore) (*wal.WAL, error) {
 
 	w, err := open()
 	if tail, ok := errors.AsType[*fullTailError](err); ok {
-		o.Logger.Info("a crash interrupted the rotation of the raft log; it is completed", "first", tail.info.BaseIndex,
+		o.Logger.Info("a crash interrupted the rotation of the Raft log; it is completed", "first", tail.info.BaseIndex,
 			"last", tail.last)
 		if err = meta.finishRotation(o.Dir, tail); err == nil {
 			w, err = open()

@@ -37,8 +37,9 @@ const (
 
 // ErrIncomplete says that entries at the end of the log are missing, or that nobody can tell. Then the node must not
 // vote.
-var ErrIncomplete = errors.New("in a cluster, start this node with an empty data folder, and run waxwing cluster " +
-	"replace NODE; on a single node, restore the data folder from a backup, or accept the loss: waxwing cluster recover")
+var ErrIncomplete = errors.New("in a cluster, start this node with an empty data directory, and run waxwing cluster " +
+	"replace NODE; on a single node, restore the data directory from a backup, or accept the loss: " +
+	"waxwing cluster recover")
 
 // watermark is the open file MARK.
 type watermark struct {
@@ -80,7 +81,7 @@ func readWatermark(r io.ReaderAt) (uint64, error) {
 	case n >= watermarkBytes && b[0] > format.DataFolder.Newest() && intact:
 		return 0, fmt.Errorf("%s: %w", watermarkFile, format.DataFolder.Check(int(b[0])))
 	case n != watermarkBytes, b[0] != watermarkVersion, !intact:
-		return 0, fmt.Errorf("%w: the file %s is damaged (%x): %w", ErrCorrupt, watermarkFile, b[:n], ErrIncomplete)
+		return 0, fmt.Errorf("%w: the file %s is corrupt (%x): %w", ErrCorrupt, watermarkFile, b[:n], ErrIncomplete)
 	}
 
 	return binary.BigEndian.Uint64(b[1:]), nil

@@ -18,8 +18,8 @@ const barrierRetry = 50 * time.Millisecond
 const transferTimeMax = 30 * time.Second
 
 // ErrStuckTransfer says that a transfer of leadership never ended (hashicorp/raft#696). Only a restart helps.
-var ErrStuckTransfer = errors.New("raft is stuck in a transfer of leadership, and refuses every entry; " +
-	"start the node again, nothing is lost")
+var ErrStuckTransfer = errors.New("a stuck leadership transfer makes Raft refuse every entry; start the node " +
+	"again, nothing is lost")
 
 // Leader returns the source that says which node leads.
 func (n *Node) Leader() *leader.Source { return &n.leader }

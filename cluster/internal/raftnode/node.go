@@ -115,9 +115,9 @@ func newRaft(c *raft.Config, f raft.FSM, logs raft.LogStore, stable raft.StableS
 	transport raft.Transport) (r *raft.Raft, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			r, err = nil, fmt.Errorf("start raft: %v", p)
+			r, err = nil, fmt.Errorf("start Raft: %v", p)
 			if cause, ok := p.(error); ok {
-				err = fmt.Errorf("start raft: %w", cause)
+				err = fmt.Errorf("start Raft: %w", cause)
 			}
 		}
 	}()
@@ -154,7 +154,7 @@ func (n *Node) Context() context.Context { return n.ctx }
 
 // AwaitFor waits for raft's answer for at most d.
 func AwaitFor(ctx context.Context, d time.Duration, f raft.Future) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, d, errors.New("raft did not answer in time"))
+	ctx, cancel := context.WithTimeoutCause(ctx, d, errors.New("no response from Raft in time"))
 	defer cancel()
 	return Await(ctx, f)
 }

@@ -19,7 +19,7 @@ const (
 	frameBytesMax = 16 << 10
 )
 
-var errNoAnswer = errors.New("the leader did not answer in time")
+var errNoAnswer = errors.New("the leader did not respond in time")
 
 // leaderLink is an open link to the leader, or why there is none.
 type leaderLink struct {
@@ -69,7 +69,7 @@ func (f *Finder) askRemote(ctx context.Context, node string) (p Point, err error
 	if err != nil {
 		return p, fmt.Errorf("node %s: %w", node, err)
 	}
-	return p, fmt.Errorf("node %s answers with %v", node, answer.Kind())
+	return p, fmt.Errorf("node %s responded with %v", node, answer.Kind())
 }
 
 // Handle answers the requests of another node until its link ends.

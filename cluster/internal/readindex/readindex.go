@@ -62,7 +62,7 @@ type Finder struct {
 func New(o Options) *Finder {
 	f := &Finder{options: o, lag: lagMeter{applied: o.Applied}}
 	f.searches = promauto.With(o.Registerer).NewCounterVec(prometheus.CounterOpts{Name: "waxwing_read_index_total",
-		Help: "Searches for the index of linearizable reads, by result. Many reads share one."}, []string{"result"})
+		Help: "Read index lookups for linearizable reads: found or failed. Many reads share one."}, []string{"result"})
 	for _, result := range []string{"found", "failed"} {
 		f.searches.WithLabelValues(result)
 	}
@@ -144,7 +144,7 @@ func (f *Finder) ask(ctx context.Context, l leader.Info) (Point, error) {
 // confirmPoint finds the read index on the leader. It reads the commit index, and then confirms that a majority still
 // follows this node. So no other leader can have acknowledged anything beyond that index before the call.
 func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, confirmTimeout, errors.New("no majority answered in time"))
+	ctx, cancel := context.WithTimeoutCause(ctx, confirmTimeout, errors.New("no majority responded in time"))
 	defer cancel()
 
 	node := f.options.Node

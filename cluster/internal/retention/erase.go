@@ -31,7 +31,7 @@ const (
 	eraseArchiveDivisor = 4  // a round waits for the archive for 1/4 of Eraser.Within
 )
 
-// Eraser takes deleted and expired records off the disks, in rounds (docs/internals/retention.md). The leader begins a
+// Eraser takes deleted and expired records off the disks, in rounds (docs/internals/storage.md). The leader begins a
 // round, and proposes its merges. Every node then deletes its raft log up to there, and finds out when it is done.
 type Eraser struct {
 	Within       time.Duration // deadline after a deletion; with 0, rounds begin only on request

@@ -62,8 +62,8 @@ func (e *Eraser) reportJobs(ctx context.Context, round *segmentstate.Erasure) {
 
 		example := examples[g.ID]
 		p, _ := view.Partition(example.Partition)
-		e.Retention.Logger.Warn("erasure deletes jobs that have started and are not finished, because their "+
-			"time to live has ended; publish such jobs with a longer one", "consumer_group", g.Name, "jobs", count,
+		e.Retention.Logger.Warn("erasure deletes records that have started and are not finished, because their time to "+
+			"live has ended; publish such records with a longer one", "consumer_group", g.Name, "jobs", count,
 			"topic", p.Topic, "partition", p.Index, "offset", example.Offset)
 	}
 

@@ -20,7 +20,7 @@ const (
 )
 
 // jobCounts applies max_records and max_bytes to the jobs that queues still need, in one round of retention
-// (docs/internals/retention.md). It keeps only the counts that this round has asked for. Otherwise a count could
+// (docs/internals/groups.md). It keeps only the counts that this round has asked for. Otherwise a count could
 // outlast jobs that were finished and removed meanwhile.
 type jobCounts struct {
 	last, next map[jobKey]*jobCount

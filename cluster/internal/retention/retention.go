@@ -47,7 +47,7 @@ func (r *Retention) Run(ctx context.Context) {
 				"cluster status", "error", err)
 		}
 		if err := r.Reserve.Refill(r.Log.Space()); err != nil {
-			r.Logger.Warn("disk space for the raft log could not be reserved, so a full disk may stop this node; check the disk",
+			r.Logger.Warn("disk space for the Raft log could not be reserved, so a full disk may stop this node; check the disk",
 				"error", err)
 		}
 	}

@@ -41,7 +41,7 @@ type LogTrimmer struct {
 }
 
 // Trim deletes the raft log covered by the newest sealed segment, except for that segment's own entries and a window.
-// The last entry of the segment stays, since raft compares with it (docs/internals/catchup.md, rule 4).
+// The last entry of the segment stays, since raft compares with it (docs/internals/storage.md, rule 4).
 func (t *LogTrimmer) Trim(h storage.Head) {
 	space := t.Log.Space()
 	if space.Short() {

@@ -37,7 +37,7 @@ const windowParts = 32
 
 // errDamaged says that a part arrived damaged; errMissing that the other node has no such segment.
 var (
-	errDamaged = errors.New("a piece of a segment arrived damaged")
+	errDamaged = errors.New("a segment chunk was corrupted in transit")
 	errMissing = errors.New("the other node cannot provide the file")
 )
 

@@ -41,7 +41,7 @@ type Options struct {
 
 // Installer brings this node up to date when it is too far behind the leader's raft log. The leader's snapshot is a
 // list of sealed segments. raft stands still while it receives a snapshot, so the missing segments are fetched in the
-// background, and each attempt of the leader is refused until they are here (docs/internals/catchup.md, rule 7).
+// background, and each attempt of the leader is refused until they are here (docs/internals/storage.md, rule 7).
 // The attempt that finds all of them makes the list ready, and the state machine installs it (Take).
 type Installer struct {
 	options Options
@@ -87,7 +87,7 @@ var (
 )
 
 // create begins to receive a snapshot of the leader, if it is ahead of everything that is known here to be committed
-// (docs/internals/catchup.md, rule 6). raft itself does not check that.
+// (docs/internals/storage.md, rule 6). raft itself does not check that.
 func (in *Installer) create(index, term uint64, c raft.Configuration, configured uint64) (*sink, error) {
 	if err := in.checkAhead(index); err != nil {
 		return nil, err

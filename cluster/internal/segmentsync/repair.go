@@ -138,8 +138,8 @@ func (r *Repairer) round(ctx context.Context) {
 
 	if r.needed() && r.log.Scrubber.CheckSegments() != nil && !r.reported && ctx.Err() == nil {
 		r.reported = true
-		r.options.Logger.Error("no node can repair the damage now; retrying; start any stopped nodes, which may have an "+
-			"intact copy, and see: waxwing storage status", "every", repairPauseMax,
+		r.options.Logger.Error("no node can repair the corruption now; retrying; start any stopped nodes, which may have "+
+			"an intact copy, and see: waxwing storage status", "every", repairPauseMax,
 			"damage", r.log.Scrubber.CheckSegments(), "error", errors.Join(errs...))
 	}
 }
@@ -195,7 +195,7 @@ func (r *Repairer) repairFrom(ctx context.Context, s source, repair *storage.Rep
 	}
 
 	r.reported = false
-	text := "damaged or missing segments repaired: their records were fetched from another node, compared, and can be " +
+	text := "corrupt or missing segments repaired: their records were fetched from another node, compared, and can be " +
 		"read again"
 	if repair.Routine() {
 		text = "merged segments fetched from another node"
@@ -238,7 +238,7 @@ func (r *Repairer) fetch(ctx context.Context, from raft.Server, repair *storage.
 
 // compare logs segments that cover the same entries as on another node, but have different content. It returns the
 // segments in which two other nodes differ from each other. Intact copies are never replaced: a difference means a bug,
-// and a repair would destroy the evidence (docs/internals/catchup.md).
+// and a repair would destroy the evidence (docs/internals/storage.md).
 func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[string]bool) {
 	own, _ := r.log.Exporter.Listing()
 	differ := map[string]bool{}
@@ -260,7 +260,7 @@ func (r *Repairer) compare(ctx context.Context, sources []source) (disputed map[
 				d.Segment, "state_differs", d.States, "digest", d.Own.String(), "node", s.ID, "its_digest",
 				d.Other.String(),
 				"nodes_as_that_one", agree, "damaged_here", st.Error, "error", err, "do",
-				"keep the data folders of all nodes, and report this bug")
+				"keep the data directories of all nodes, and report this bug")
 		}
 	}
 

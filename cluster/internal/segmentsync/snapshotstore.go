@@ -16,7 +16,7 @@ import (
 var errNoInstall = errors.New("this node takes no snapshots: it is a single node")
 
 // SnapshotStore shows raft the newest sealed segment as its only snapshot, with the members as of its end. raft never
-// takes a snapshot itself (docs/internals/catchup.md, rules 2 and 3). The stream of a snapshot is a list of
+// takes a snapshot itself (docs/internals/storage.md, rules 2 and 3). The stream of a snapshot is a list of
 // segments, never their contents.
 type SnapshotStore struct {
 	Log       *storage.Log

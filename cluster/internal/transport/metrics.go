@@ -17,11 +17,11 @@ func NewMetrics(r prometheus.Registerer) *Metrics {
 	auto := promauto.With(r)
 	return &Metrics{
 		roundTrip: auto.NewHistogram(prometheus.HistogramOpts{Name: "waxwing_raft_peer_roundtrip_seconds",
-			Help:    "Time from sending entries or a heartbeat to another node to its answer, its fsync included.",
+			Help:    "Round-trip time of entries and heartbeats, including the peer's fsync.",
 			Buckets: prometheus.ExponentialBuckets(100e-6, 2, 16)}), // 0.1 ms to 3.3 s
 		sentBytes: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_peer_sent_bytes_total",
-			Help: "Bytes of entries that other nodes have answered."}),
+			Help: "Bytes of entries that peers confirmed."}),
 		unanswered: auto.NewCounter(prometheus.CounterOpts{Name: "waxwing_raft_peer_failures_total",
-			Help: "Requests to other nodes that were not answered."}),
+			Help: "Requests to peers that received no response."}),
 	}
 }

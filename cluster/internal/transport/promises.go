@@ -19,7 +19,7 @@ import (
 // A node must not vote if it has lost entries that it has acknowledged: together with a minority it could elect a
 // leader that lacks acknowledged records. That happens when a data folder is replaced by an older copy, or when the
 // raft log loses its end. The node itself cannot notice. So each node remembers, for each other node, two things that
-// only grow, and compares them when a link begins, before raft sees a byte (docs/internals/members.md):
+// only grow, and compares them when a link begins, before raft sees a byte (docs/internals/raft.md):
 //
 //   - how often the node was started, and the random name of its last start. A copy of the data folder from before that
 //     start comes back with a number that is taken;
@@ -139,10 +139,10 @@ func (p *Promises) compare(h *protocol.PeerHello) (known bool, err error) {
 		return true, nil // the hello states the log as of the start; the node may have promised more since
 	case h.Start.Number <= old.Starts:
 		return false, outdated(h.From, fmt.Sprintf(
-			"its data folder is at start number %d, but start number %d was seen before", h.Start.Number, old.Starts))
+			"its data directory is at start number %d, but start number %d was seen before", h.Start.Number, old.Starts))
 	case !old.within(last):
 		return false, outdated(h.From, fmt.Sprintf(
-			"its raft log ends at entry %d of term %d, and it had entry %d of term %d", last.Index, last.Term,
+			"its Raft log ends at entry %d of term %d, and it had entry %d of term %d", last.Index, last.Term,
 			old.Index, old.Term))
 	}
 
@@ -152,9 +152,9 @@ func (p *Promises) compare(h *protocol.PeerHello) (known bool, err error) {
 // outdated returns the refusal of a node that has less than it promised.
 func outdated(node, why string) error {
 	return &peer.RefusedError{Code: protocol.CodeOutdated,
-		Text: fmt.Sprintf("node %s has lost data that it had confirmed to other nodes: %s; its data folder is an older "+
-			"copy, or has lost the end of its log. Start it with an empty data folder, and run waxwing cluster replace %s; if "+
-			"that happened to a majority, waxwing cluster recover makes a new cluster from the node with the longest log",
+		Text: fmt.Sprintf("node %s has lost data that it had confirmed to other nodes: %s; its data directory is an older "+
+			"copy, or has lost the end of its log. Start it with an empty data directory, and run waxwing cluster replace "+
+			"%s; if that happened to a majority, waxwing cluster recover makes a new cluster from the node with the longest log",
 			node, why, node)}
 }
 

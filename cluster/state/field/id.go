@@ -7,7 +7,7 @@ package field
 //	|     0     | cluster number | counter              |
 //	+-----------+----------------+----------------------+
 //
-// So a topic can later move to another cluster and keep its ids (docs/internals/state.md). Ids do not tell which of two
+// So a topic can later move to another cluster with its ids (docs/internals/design.md). Ids do not tell which of two
 // things is newer.
 const (
 	ClusterNumberMax = 1<<12 - 1

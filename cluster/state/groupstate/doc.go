@@ -4,5 +4,5 @@
 // Files that begin with kafkagroup are about Kafka groups, those with queue about attachments and finished jobs, and
 // those with import about the groups of a restored topic. The others are about native groups and their cursors.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package groupstate

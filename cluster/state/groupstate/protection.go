@@ -94,7 +94,7 @@ func ProtectionRefusal(err error) apply.Result {
 	return apply.Result{Status: apply.StatusConflict, Text: err.Error()}
 }
 
-// The checks below are for the commands that may delete records (docs/internals/retention.md). They ignore partitions
+// The checks below are for the commands that may delete records (docs/internals/storage.md). They ignore partitions
 // that do not exist.
 
 // protectedTopic returns the topic of a partition if it is protected, and otherwise nil.

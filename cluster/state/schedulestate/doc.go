@@ -1,4 +1,4 @@
 // Package schedulestate indexes the records that are published later. The records themselves are in a hidden topic.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package schedulestate

@@ -8,7 +8,7 @@ import (
 )
 
 // Erasure says how far deleted records have been erased from the disks. Erasure works in rounds. Each round covers all
-// records that were deleted or had expired when it began (docs/internals/retention.md).
+// records that were deleted or had expired when it began (docs/internals/storage.md).
 type Erasure struct {
 	DeletedMs int64 // the log time of the first deletion since the last round began; 0 if there was none
 

@@ -28,7 +28,7 @@ func LinksFor(partitions int) int {
 //
 // The state has links to the newest objects of a partition, and to ever fewer of the older ones. The table of an object
 // repeats the links that the state had when it was written. So the links form a skip list in which many objects lead to
-// each earlier one, and a missing object hides no other (docs/internals/tiering.md).
+// each earlier one, and a missing object hides no other (docs/internals/recovery.md).
 type TierLink struct {
 	Number     uint32       // the object's sequence number in the tier
 	Base, Next topic.Offset // the object has the offsets from Base to Next-1

@@ -46,7 +46,7 @@ type Tiering struct {
 
 // GCSnapshot refers to a copy of all tiers as of one entry, which is stored in the bucket for garbage collection. If an
 // object's upload began before that entry and the snapshot does not lead to it, no later state needs the object
-// (docs/internals/tiering.md).
+// (docs/internals/recovery.md).
 type GCSnapshot struct {
 	Index    uint64 // the index of that entry
 	TimeMs   int64

@@ -13,7 +13,7 @@ const WritersMax = 1024
 
 // WriterID is in the name of every object that a cluster puts into its bucket. Each leader commits a new random one
 // before it uploads anything. So a copy of the data folders gets IDs that the original does not know, whichever
-// certificates it has (docs/internals/archive.md). The ID is 0 until the first one is committed.
+// certificates it has (docs/internals/recovery.md). The ID is 0 until the first one is committed.
 type WriterID uint32
 
 // Writers is what a cluster needs to tell its own objects from those of a copy.

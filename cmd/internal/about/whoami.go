@@ -13,7 +13,7 @@ import (
 
 // NewWhoAmICommand returns `waxwing whoami`.
 func NewWhoAmICommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{Use: "whoami", Short: "Show your identity as the broker sees it, and your permissions",
+	return &cobra.Command{Use: "whoami", Short: "Show your authenticated identity and its permissions",
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			id, err := c.WhoAmI(ctx)

@@ -20,8 +20,8 @@ func NewCommand(a *cli.App) *cobra.Command {
 	var files []string
 	var dryRun, prune bool
 	var match string
-	c := &cobra.Command{Use: "apply -f FILE", Short: "Make topics, groups and the policy match YAML files",
-		Long: `Make topics, groups and the policy match YAML files, such as the one that 'waxwing export' writes:
+	c := &cobra.Command{Use: "apply -f FILE", Short: "Apply topics, groups and the policy from YAML files",
+		Long: `Update topics, groups and the policy to match YAML files, such as the output of 'waxwing export':
 
   topics:
     orders.eu: {partitions: 3, max_age: 7d}
@@ -29,11 +29,13 @@ func NewCommand(a *cli.App) *cobra.Command {
     billing: {topics: [orders.eu], max_deliver: 5}
   policy: {file: policy.yaml}
 
-A setting that is omitted gets its default, but a protected topic stays protected. All files and changes
-are checked before the first change is made. No topic or group is deleted without --prune. If
-permissions change, or a topic would delete records sooner, the command says so, and asks at a terminal.
-A script needs -y if stored records would be deleted at once, or if the topic that would lose records
-was restored with 'topic restore'.`,
+Omitted settings are set to their defaults, except that a protected topic stays protected. All files
+and changes are validated before the first change is made. Topics and groups are deleted only with
+--prune.
+
+If permissions would change, or a topic would delete records sooner, the command reports this and,
+in a terminal, prompts for confirmation. Scripts must pass -y if stored records would be deleted
+immediately, or if the topic that would lose records was restored with 'topic restore'.`,
 		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
 			switch err := checkMatch(match); {
 			case len(files) == 0:
@@ -75,10 +77,10 @@ was restored with 'topic restore'.`,
 
 	f := c.Flags()
 	f.StringArrayVarP(&files, "file", "f", nil,
-		"YAML `file`, or a folder with *.yaml and *.yml files; - reads standard input; repeatable")
-	f.BoolVar(&dryRun, "dry-run", false, "only show the changes; the exit code is 1 if there are any")
+		"YAML `file`, or a directory of *.yaml and *.yml files; - reads standard input; repeatable")
+	f.BoolVar(&dryRun, "dry-run", false, "show the changes without applying them; exit with code 1 if there are any")
 	f.BoolVar(&prune, "prune", false, "also delete the topics and groups that the files do not declare")
-	f.StringVar(&match, "match", "", "with --prune: only delete names that match this `pattern`")
+	f.StringVar(&match, "match", "", "with --prune: delete only names that match this `pattern`")
 	return c
 }
 

@@ -26,7 +26,7 @@ import (
 // NewExportCommand returns `waxwing export`.
 func NewExportCommand(a *cli.App) *cobra.Command {
 	var match string
-	c := &cobra.Command{Use: "export", Short: "Print topics, groups and the policy as a file for 'waxwing apply'",
+	c := &cobra.Command{Use: "export", Short: "Export topics, groups and the policy as YAML for 'waxwing apply'",
 		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
 			if a.Flags.Output != "" {
 				return cli.UsageError("export always prints YAML; omit -o, and use > FILE")
@@ -39,7 +39,8 @@ func NewExportCommand(a *cli.App) *cobra.Command {
 			})
 		}}
 
-	c.Flags().StringVar(&match, "match", "", "only topics and groups whose names match this `pattern`, and no policy")
+	c.Flags().StringVar(&match, "match", "",
+		"export only topics and groups whose names match this `pattern`, and omit the policy")
 	return c
 }
 

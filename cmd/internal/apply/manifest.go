@@ -113,7 +113,7 @@ func filesOf(path string, ancestors ...fs.FileInfo) (files []string, err error) 
 	case !info.IsDir():
 		return nil, nil
 	case slices.ContainsFunc(ancestors, func(dir fs.FileInfo) bool { return os.SameFile(dir, info) }):
-		return nil, fmt.Errorf("%s is a symlink to a folder that contains it; delete the symlink", path)
+		return nil, fmt.Errorf("%s is a symlink to a directory that contains it; delete the symlink", path)
 	}
 
 	entries, err := os.ReadDir(path)

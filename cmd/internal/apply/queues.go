@@ -58,8 +58,8 @@ func (p *plan) checkDeadJobs(ctx context.Context, group string, old, want *clien
 
 		spec, _ := p.topicSpec(r.Topic)
 		if spec.Queue && spec.Protected && r.DeadLetterTopic != "" && !r.Gone {
-			return fmt.Errorf("group %s: topic %s has dead jobs of the protected queue %s; to change dead_letter, first "+
-				"replay them, or run: waxwing topic unprotect %[3]s", group, old.DeadLetter, r.Topic)
+			return fmt.Errorf("group %s: topic %s contains dead records from the protected queue %s; to change dead_letter, "+
+				"first replay them, or run: waxwing topic unprotect %[3]s", group, old.DeadLetter, r.Topic)
 		}
 	}
 

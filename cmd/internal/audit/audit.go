@@ -20,13 +20,17 @@ func NewCommand(a *cli.App) *cobra.Command {
 	var knownHashes []string
 	c := &cobra.Command{
 		Use:   "verify [DIR]",
-		Short: "Find changed, removed or reordered lines in a node's signed audit log (exit code 1: found)",
-		Long: `DIR is the data folder of a node, the folder audit in it, or a copy of that. The node may be running.
-The signatures must be the node's, under the roots of --ca or of the context. With -c, the folder, the
-roots, the node's ID and identity.rules are taken from the node's configuration.
+		Short: "Verify a node's signed change audit log (exit code 1 if it was altered)",
+		Long: `Detect modified, removed or reordered lines in a node's signed change audit log.
 
-The check cannot detect that the whole log was deleted, or replaced by an older copy. For that, keep the
-hash that this command prints on another machine, and pass it with --head the next time.`,
+DIR is the node's data directory, its audit subdirectory, or a copy of that subdirectory. The node
+may be running. The signatures must belong to the node and chain to the root certificates from --ca
+or the context. With -c, the directory, root certificates, node ID and identity.rules are read from
+the node configuration.
+
+Verification alone cannot detect that the whole log was deleted or replaced by an older copy. To
+detect this, store the hash that the command prints on another machine, and pass it with --head on
+the next run.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(_ *cobra.Command, args []string) error {
 			conf, err := locate(a, file, args)
@@ -36,10 +40,10 @@ hash that this command prints on another machine, and pass it with --head the ne
 			return verify(a, conf, knownHashes)
 		},
 	}
-	c.Flags().StringVarP(&file, "config", "c", "", "configuration `file` of the node")
+	c.Flags().StringVarP(&file, "config", "c", "", "node configuration `file`")
 	c.Flags().StringSliceVar(&knownHashes, "head", nil,
-		"the log must have the line with this `hash`, from an earlier run or from the node's log; repeatable")
-	return cli.CommandGroup("audit", "Check the audit log of a node", c)
+		"require a line with this `hash`, taken from an earlier run or the node's log; repeatable")
+	return cli.CommandGroup("audit", "Verify a node's change audit log", c)
 }
 
 // locate finds the data folder and the root certificates, and returns them in a configuration. The argument and --ca
@@ -66,7 +70,7 @@ func locate(a *cli.App, file string, args []string) (conf *config.Config, err er
 	}
 
 	if conf.DataDir == "" || conf.TLSCA == "" {
-		return nil, cli.UsageError("audit verify: give the node's data folder and --ca, or its configuration with -c")
+		return nil, cli.UsageError("audit verify: specify the node's data directory and --ca, or its configuration with -c")
 	}
 	return conf, nil
 }
@@ -90,7 +94,7 @@ func verify(a *cli.App, conf *config.Config, knownHashes []string) error {
 		identity.SignerTrust{Roots: roots, TrustDomain: conf.TrustDomain, Rules: conf.Identity().Rules}, knownHashes)
 	progress.Stop()
 	if err != nil {
-		return fmt.Errorf("read the log of changes: %w", err)
+		return fmt.Errorf("read the change audit log: %w", err)
 	}
 
 	t := &cli.Table{Head: []string{"NODE", "LINES", "FIRST", "LAST", "HEAD"}}
@@ -109,9 +113,9 @@ func verify(a *cli.App, conf *config.Config, knownHashes []string) error {
 	}
 
 	if len(report.Problems) > 0 {
-		return fmt.Errorf("the log of changes in %s is not intact; see above, and docs/operations/audit.md", dir)
+		return fmt.Errorf("the change audit log in %s is not intact; see above, and docs/operations/audit.md", dir)
 	}
 
-	a.Infof("the log of changes is intact")
+	a.Infof("the change audit log is intact")
 	return nil
 }

@@ -40,9 +40,9 @@ func newBenchAllCommand(a *cli.App) *cobra.Command {
 
 	f.addCommon(c.Flags())
 	flags := c.Flags()
-	flags.Var((*units.Duration)(&base.Duration), "duration", "length of each measurement")
-	flags.Var((*units.Duration)(&base.Warmup), "warmup", "length of the warm-up before each measurement")
-	flags.IntVar(&base.Runs, "runs", base.Runs, "number of runs of each scenario")
+	flags.Var((*units.Duration)(&base.Duration), "duration", "duration of each measurement")
+	flags.Var((*units.Duration)(&base.Warmup), "warmup", "warm-up time before each measurement")
+	flags.IntVar(&base.Runs, "runs", base.Runs, "number of runs per scenario")
 	flags.Uint64Var(&base.Seed, "seed", base.Seed, "seed for payloads and sizes")
 	flags.Uint64Var(&base.Messages, "msgs", 0,
 		"retained records for sub and group (default: 200000, or 128 MiB if that is less)")

@@ -41,36 +41,39 @@ type runFlags struct {
 
 // NewCommand returns `waxwing bench`, which has a subcommand for each scenario.
 func NewCommand(a *cli.App) *cobra.Command {
-	c := cli.CommandGroup("bench", "Measure the performance of brokers",
+	c := cli.CommandGroup("bench", "Benchmark broker throughput and latency",
 		scenario(a, bench.Pub, "Publish records, then read them all back and verify them"),
 		scenario(a, bench.Sub, "Read retained records"),
 		scenario(a, bench.Group, "Consume and acknowledge retained records as a consumer group"),
-		scenario(a, bench.Jobs, "Share jobs of 1 ms, of 1 s and of mixed lengths, and compare with an ideal queue"),
+		scenario(a, bench.Jobs, "Distribute 1 ms, 1 s and mixed-length tasks among workers, and compare with an ideal queue"),
 		scenario(a, bench.E2E, "Publish and receive at the same time"),
 		scenario(a, bench.Latency, "Measure the time from publisher to subscriber at a fixed rate"),
 		scenario(a, bench.Handshake, "Compare a full TLS handshake per record, a resumed one, and a single connection"),
 		scenario(a, bench.Compression, "Compare publishing with and without compression: JSON, logs and random bytes"),
 		scenario(a, bench.Fanout, "Publish to many subscribers"),
 		scenario(a, bench.Connections,
-			"Measure the memory of idle connections, and how fast they return after their node was killed"),
-		scenario(a, bench.Failover, "Measure how long publishing stops after the leader was killed"),
+			"Measure memory per idle connection, and reconnection time after a node is killed"),
+		scenario(a, bench.Failover, "Measure how long publishing is interrupted when the leader is killed"),
 		newBenchAllCommand(a), newBenchCompareCommand(a),
 	)
-	c.Long = `Measure the performance of brokers with the public Go client, over mutual TLS. Every acknowledged
-record is fsynced on a majority of the nodes.
+	c.Long = `Benchmark brokers with the public Go client, over mutual TLS (mTLS). Every acknowledged record is
+fsynced on a majority of the nodes.
 
---against selects the brokers:
-  dev1, dev3   start one or three brokers on this machine, and stop them afterwards
+--against selects the target:
+  dev1, dev3   start one or three local brokers, and stop them afterward
   self         run a broker inside the benchmark process
-  NAME         the existing brokers of this context
-The default is the broker from -s, --context or the environment and, if there is none, dev3. The
-current context is measured only if you name it. If a broker's limit caps a result, its row says so.
+  NAME         use the existing brokers of the context NAME
 
-With --report FILE.html, every scenario also writes a page with its conditions, findings and a chart.
+The default target is the broker given by -s, --context or the environment, or dev3 if none is
+given. The current context is benchmarked only if you name it explicitly. Results that were capped
+by a broker limit are marked.
 
-Each record carries a number and a checksum. If a record was lost, duplicated, changed or out of
-order, the command prints "NO RESULT", and the exit code is 1. ^C prints the results so far, and the
-exit code is 130.`
+With --report FILE.html, each scenario also writes a report with its conditions, findings and a
+chart.
+
+Each record carries a sequence number and a checksum. If a record is lost, duplicated, modified or
+reordered, the command prints "NO RESULT" and exits with code 1. Ctrl-C prints the results so far
+and exits with code 130.`
 	return c
 }
 
@@ -124,21 +127,23 @@ func (f *runFlags) add(flags *pflag.FlagSet) {
 // addCommon adds the flags of every scenario: the report, and the choice of brokers.
 func (f *runFlags) addCommon(flags *pflag.FlagSet) {
 	flags.StringVar(&f.report, "report", "",
-		"write a report to `PATH`: FILE.html, or a folder for report.html, chart.svg and raw.json")
+		"write a report to `PATH`: FILE.html, or a directory for report.html, chart.svg and raw.json")
 	flags.StringVar(&f.against, "against", "",
 		"brokers to measure: dev1, dev3, self or a context (see 'waxwing bench --help')")
 	flags.StringSliceVar(&f.metrics, "metrics", nil,
-		"also measure CPU and memory of the existing broker with this HTTPS `HOST:PORT`; repeatable; "+
-			"needs the permission 'observe'")
+		"also measure CPU and memory usage of the existing broker at this HTTPS `HOST:PORT`; repeatable; requires the "+
+			"'observe' permission")
 	flags.BoolVar(&f.sameMachine, "same-machine", false,
-		"state in the result that the existing brokers share this machine, as containers with addresses of their own do")
+		"note in the result that the existing brokers run on this machine, for example in containers with "+
+			"their own addresses")
 	flags.StringVar(&f.profile, "profile", "",
-		"folder for pprof profiles (cpu, allocs, mutex, block) of the benchmark and the brokers that it starts")
-	flags.StringVar(&f.dir, "dir", "", "folder for the data of the brokers that it starts (default: a temporary folder)")
+		"directory for pprof profiles (cpu, allocs, mutex, block) of the benchmark and the brokers that it starts")
+	flags.StringVar(&f.dir, "dir", "",
+		"data directory for the brokers that the benchmark starts (default: a temporary directory)")
 	flags.Var((*units.Duration)(&f.delay), "delay", "add this round-trip delay to connections, such as 10ms")
 	flags.StringSliceVar(&f.delayOn, "delay-on", nil,
-		"which connections get --delay: nodes (between those of dev3), clients (default: nodes with dev3, else clients; "+
-			"for handshakes also clients)")
+		"connections that --delay applies to: nodes (between dev3 nodes) or clients (default: nodes with dev3, otherwise "+
+			"clients; for handshakes also clients)")
 }
 
 // addKeyExchanges adds the flag for the key exchanges to compare.
@@ -149,8 +154,8 @@ func (f *runFlags) addKeyExchanges(flags *pflag.FlagSet) {
 
 func addJobsOptions(flags *pflag.FlagSet, o *bench.Options) {
 	flags.IntVar(&o.Members, "members", o.Members, "number of workers, each with its own connection")
-	flags.Var((*units.Duration)(&o.Duration), "duration", "how much work each worker gets in each mix, on average")
-	flags.Uint64Var(&o.Seed, "seed", o.Seed, "random seed that decides which jobs are long")
+	flags.Var((*units.Duration)(&o.Duration), "duration", "average amount of work per worker in each mix")
+	flags.Uint64Var(&o.Seed, "seed", o.Seed, "random seed that determines which records take long to process")
 	flags.IntVar(&o.Runs, "runs", o.Runs, "number of runs; with several, the median, minimum and maximum are shown")
 }
 
@@ -158,8 +163,8 @@ func addJobsOptions(flags *pflag.FlagSet, o *bench.Options) {
 func addBenchOptions(flags *pflag.FlagSet, o *bench.Options, f *runFlags) {
 	flags.Uint64Var(&o.Messages, "msgs", o.Messages,
 		"measure `N` records (handshake: connections) instead of --duration; for sub and group: retained records")
-	flags.Var((*units.Duration)(&o.Duration), "duration", "length of the measurement")
-	flags.Var((*units.Duration)(&o.Warmup), "warmup", "length of the warm-up before the measurement")
+	flags.Var((*units.Duration)(&o.Duration), "duration", "duration of the measurement")
+	flags.Var((*units.Duration)(&o.Warmup), "warmup", "warm-up time before the measurement")
 	flags.Var((*units.Size)(&o.Size), "size", "payload size in bytes")
 	if o.Scenario != bench.Group {
 		flags.IntVar(&o.Conns, "conns", o.Conns, "number of publishing connections (sub: reading connections)")
@@ -172,7 +177,7 @@ func addBenchOptions(flags *pflag.FlagSet, o *bench.Options, f *runFlags) {
 	retained := o.Scenario == bench.Sub || o.Scenario == bench.Group
 	if !retained && o.Scenario != bench.Connections && o.Scenario != bench.Failover {
 		flags.Float64Var(&o.Rate, "rate", o.Rate,
-			"records per second on all connections together; 0 = as fast as they are acknowledged")
+			"total records per second across all connections; 0 = as fast as they are acknowledged")
 	}
 
 	if o.Scenario == bench.Handshake {
@@ -212,7 +217,7 @@ func addBenchOptions(flags *pflag.FlagSet, o *bench.Options, f *runFlags) {
 	}
 	if o.Scenario == bench.E2E {
 		flags.BoolVar(&o.Group, "group", false,
-			"make the subscribers members of one consumer group, which share and acknowledge the records")
+			"make the subscribers members of one consumer group, so that they share and acknowledge the records")
 	}
 
 	if o.Scenario == bench.Group {

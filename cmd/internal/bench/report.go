@@ -30,8 +30,8 @@ func prepareReport(path string) (reportFiles, error) {
 		ending = ""
 	}
 	if path == "" || slices.Contains(otherFormats, ending) {
-		return reportFiles{}, cli.UsageError("--report %q: give FILE.html, or a folder for report.html, chart.svg and "+
-			"raw.json", path)
+		return reportFiles{}, cli.UsageError("--report %q: specify FILE.html, or a directory for report.html, chart.svg "+
+			"and raw.json", path)
 	}
 
 	files := reportFiles{page: path}

@@ -252,7 +252,7 @@ func notesOf(dir string) []string {
 	if fs := fileSystem(dir); fs != "" {
 		notes = append(notes, "data is on "+fs)
 		if fs == "tmpfs" || fs == "ramfs" {
-			notes = append(notes, "this file system is in memory, so fsync is free; set --dir to a folder on a disk")
+			notes = append(notes, "this file system is in memory, so fsync costs nothing; set --dir to a directory on a disk")
 		}
 	}
 	return notes

@@ -30,21 +30,21 @@ func newCertAgent(a *cli.App) *cobra.Command {
 	var f agentFlags
 	c := &cobra.Command{
 		Use:   "agent [FILE...]",
-		Short: "Renew certificates and their keys after two thirds of their lifetime, until the command is stopped",
-		Long: `Renew certificates and their keys after two thirds of their lifetime, until the command is stopped.
-Each renewal works like 'waxwing cert renew'. Running clients and brokers load the new files, and
-their connections survive. The agent also stores the brokers' current roots, and renews at once when
-they have a new CA.
+		Short: "Renew certificates and keys automatically before they expire",
+		Long: `Renew certificates and their keys after two thirds of their lifetime. The agent runs until it is
+stopped, and each renewal works like 'waxwing cert renew'. Running clients and brokers reload the
+new files without dropping connections. The agent also saves the brokers' current root certificates,
+and renews immediately when the brokers switch to a new CA. If a renewal fails, the agent prints the
+reason and retries.
 
-For a program that does not reload its files, --exec runs a command after the certificate or the
-roots have changed, with the certificate's file in WAXWING_CHANGED_CERT. It may take a minute. If it
-fails, it runs again after the next check.
+For programs that do not reload their certificates, --exec runs a command after the certificate or
+the root certificates change. WAXWING_CHANGED_CERT is set to the path of the certificate. The
+command may run for up to one minute. If it fails, it is retried after the next check.
 
-If a renewal fails, the command prints the reason and keeps trying.
-
-With --token-file, the agent does not renew. It gets each certificate for the OIDC token in that
-file, like 'waxwing cert enroll --token-file', and the first one at once. Name one FILE, which need
-not exist yet. Its folder also gets the key, a current copy of --ca as roots.crt, and a context.`,
+With --token-file, the agent does not renew certificates. Instead, it exchanges the OIDC token in
+that file for each new certificate, like 'waxwing cert enroll --token-file', starting immediately.
+Specify exactly one FILE, which need not exist yet. The key, an up-to-date copy of --ca named
+roots.crt, and a context are written to the same directory.`,
 		RunE: func(c *cobra.Command, files []string) error {
 			if f.interval < time.Second {
 				return cli.UsageError("cert agent: --check-interval must be at least 1s")
@@ -56,9 +56,10 @@ not exist yet. Its folder also gets the key, a current copy of --ca as roots.crt
 		},
 	}
 	flags := c.Flags()
-	flags.StringVar(&f.pki, "pki", "", "folder of the CA (default: ask the brokers)")
-	flags.StringVar(&f.exec, "exec", "", "shell command to run after the files have changed")
-	flags.StringVar(&f.pem, "pem", "", "also keep the key and the chain in this one file, as Java needs them")
+	flags.StringVar(&f.pki, "pki", "", "CA directory (default: renew through the brokers)")
+	flags.StringVar(&f.exec, "exec", "", "shell command to run after the files change")
+	flags.StringVar(&f.pem, "pem", "",
+		"also write the key and the certificate chain to this single file, as Java requires")
 	flags.StringVar(&f.tokenFile, "token-file", "", tokenFileUsage)
 	f.interval = renew.WatchInterval
 	flags.Var((*units.Duration)(&f.interval), "check-interval", "how often to check for a new CA")
@@ -90,7 +91,7 @@ func runAgentWithFile(ctx context.Context, a *cli.App, files []string, f agentFl
 		err := e.replace(ctx)
 		switch {
 		case errors.Is(err, errOtherRoots):
-			mistake = cli.UsageError("cert agent: %w; choose another folder, or delete it", err)
+			mistake = cli.UsageError("cert agent: %w; choose another directory, or delete it", err)
 			stop()
 		case errors.Is(err, client.ErrOptions) && e.tokens.Credentials() == nil:
 			mistake = err

@@ -43,8 +43,8 @@ func (f *issueFlags) addRole(c *cobra.Command) {
 	flags.StringArrayVar(&f.dns, "dns", nil, "host name of a broker, repeatable")
 	flags.StringArrayVar(&f.ips, "ip", nil, "IP address of a broker, repeatable")
 	flags.StringVar(&f.lastDay, "last-day", "",
-		"neither the certificate nor a renewal is valid after "+units.Future.Help())
-	flags.BoolVar(&f.noRenew, "no-renew", false, "the certificate cannot be renewed")
+		"final expiry of the certificate and all its renewals: "+units.Future.Help())
+	flags.BoolVar(&f.noRenew, "no-renew", false, "issue a certificate that cannot be renewed")
 }
 
 func newCertIssue(a *cli.App) *cobra.Command {
@@ -57,14 +57,14 @@ func newCertIssue(a *cli.App) *cobra.Command {
 		}}
 
 	flags := c.Flags()
-	flags.StringVar(&f.pki, "pki", "", "folder of the CA (waxwing pki init)")
+	flags.StringVar(&f.pki, "pki", "", "CA directory, created by 'waxwing pki init'")
 	flags.StringVar(&f.id, "id", "",
 		"full SPIFFE ID, such as spiffe://TRUST-DOMAIN/ns/NS/sa/SA, instead of the default for NAME")
 	flags.StringVar(&f.ttl, "ttl", "30d",
-		"lifetime, such as 24h or 30d; for a client, add --renew, --no-renew or --last-day")
-	flags.BoolVar(&f.renew, "renew", false, "the certificate can be renewed, each time for --ttl")
+		"lifetime, such as 24h or 30d; for a client, also specify --renew, --no-renew or --last-day")
+	flags.BoolVar(&f.renew, "renew", false, "allow the certificate to be renewed, each time for --ttl")
 	flags.BoolVar(&f.groupReadable, "group-readable", false,
-		"let the file's group read the key, for a service that runs as another user")
+		"make the key readable by the file's group, for a service that runs as another user")
 	f.addRole(c)
 	f.to.addFlags(c, "output", "o")
 	return c
@@ -118,7 +118,7 @@ func parseLifetime(flag, text string) (time.Duration, error) {
 // issueCert issues a certificate from the CA in a local folder, and writes it with its key and the roots.
 func issueCert(a *cli.App, name string, f *issueFlags) error {
 	if f.pki == "" {
-		return cli.UsageError("cert issue: --pki DIR is required (the folder of the CA)")
+		return cli.UsageError("cert issue: --pki DIR is required (the CA directory)")
 	}
 
 	r, err := f.request(name)
@@ -201,7 +201,7 @@ func (f *issueFlags) shareKey(a *cli.App, files renew.Files, isNewFolder bool) e
 	// An existing folder may have other secrets, so its mode is the user's to change.
 	info, err := os.Stat(f.to.dir)
 	if err == nil && info.Mode()&0o011 == 0 {
-		a.Warnf("the group cannot enter the folder of the key, so --group-readable has no effect; run: chmod g+x %s",
+		a.Warnf("the group cannot access the key's directory, so --group-readable has no effect; run: chmod g+x %s",
 			f.to.dir)
 	}
 	return err
@@ -268,7 +268,8 @@ func writeRoots(file string, roots []*x509.Certificate, force bool) error {
 	have, _ := identity.ReadCertificates(file)
 	ours := slices.ContainsFunc(have, func(c *x509.Certificate) bool { return slices.ContainsFunc(roots, c.Equal) })
 	if !ours && !missing(file) && !force {
-		return cli.UsageError("cert issue: %s belongs to another CA; choose another folder, or use --force to add this one",
+		return cli.UsageError("cert issue: %s belongs to another CA; choose another directory, or use --force to "+
+			"add this one",
 			file)
 	}
 	return renew.UpdateRoots(file, roots, nil)

@@ -31,19 +31,22 @@ func newCertRevoke(a *cli.App) *cobra.Command {
 	var r certRevocation
 	c := &cobra.Command{
 		Use:   "revoke [FILE]",
-		Short: "Revoke a certificate at the brokers, and with --pki also in the CA's revocation list",
-		Long: `Revoke a certificate at the brokers, together with its earlier and later renewals. Name it by its
-file, or by the serial number that 'waxwing cert ls' shows. This needs the permission 'admin'.
+		Short: "Revoke a certificate in the cluster and, with --pki, in the CA's revocation list",
+		Long: `Revoke a certificate in the cluster, together with its earlier and later renewals. Identify the
+certificate by its file, or by the serial number shown by 'waxwing cert ls'. Requires the 'admin'
+permission.
 
-With --pki, it is then also added to the CA's revocation list crl.pem. With --pki and --offline, it
-is only added to that list, and brokers accept it until they read the list through tls.crl.`,
+With --pki, the certificate is then also added to the CA's certificate revocation list (CRL),
+crl.pem. With both --pki and --offline, only the CRL is updated, and brokers accept the certificate
+until they load the CRL through tls.crl.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, files []string) error { return r.run(c.Context(), a, files) },
 	}
 
 	r.how = addRevokeOptions(c)
-	c.Flags().StringVar(&r.pki, "pki", "", "directory of the CA, whose revocation list also gets the certificate")
-	c.Flags().BoolVar(&r.offline, "offline", false, "with --pki: change only the CA's list, and contact no broker")
+	c.Flags().StringVar(&r.pki, "pki", "", "CA directory; also add the certificate to its revocation list")
+	c.Flags().BoolVar(&r.offline, "offline", false,
+		"with --pki: update only the CA's revocation list, without contacting a broker")
 	c.Flags().StringVar(&r.serial, "serial", "", "serial number, hexadecimal")
 	return c
 }

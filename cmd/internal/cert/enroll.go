@@ -20,25 +20,26 @@ func newCertEnroll(a *cli.App) *cobra.Command {
 	var token, tokenFile string
 	c := &cobra.Command{
 		Use:   "enroll [NAME] --server HOST {--token TOKEN | --token-file FILE --ca FILE}",
-		Short: "Create a key, and get its certificate from a broker in exchange for a token",
-		Long: `Create a key, and get its certificate from a broker in exchange for a token of 'waxwing token create'.
-The key never leaves this machine. The token decides the identity, and names the root certificate
-that the broker must have. NAME is only the name of the files (default: tls).
+		Short: "Generate a key and obtain a certificate in exchange for a token",
+		Long: `Generate a private key and obtain its certificate from a broker, in exchange for an enrollment token
+from 'waxwing token create'. The key never leaves this machine. The token determines the identity
+and pins the root certificate that the broker must use. NAME only sets the file names (default:
+tls).
 
-A node takes two enrolments a second from one address. The command waits for its turn, for up to ten
-minutes or --timeout.
+Each node rate-limits enrollment to two requests per second per address. When it is rate-limited,
+the command waits for up to ten minutes, or for --timeout.
 
-If the output folder DIR has no context (saved connection settings), the command adds one. With
-WAXWING_CONFIG_DIR=DIR, other commands then need no flags.
+If the output directory DIR contains no context (saved connection settings), the command creates
+one. Set WAXWING_CONFIG_DIR=DIR to run other commands without connection flags.
 
-With --if-missing, an expired certificate is renewed, and the token is used only if that fails.
-Keep the certificate current with 'waxwing cert agent'.
+With --if-missing, an expired certificate is renewed, and the token is used only if the renewal
+fails. To renew the certificate automatically, run 'waxwing cert agent'.
 
-A pod or a CI job needs no token of an admin. With --token-file, it presents the OIDC token that its
-platform has given it, and an oidc rule of the policy decides the identity. The broker must pass the
-check against --ca before it gets the token. Such a certificate lasts an hour by default, and is not
-renewed: run the command again with --force, or run 'waxwing cert agent --token-file'. See
-docs/operations/oidc.md.`,
+Pods and CI jobs can enroll without a token from an administrator. With --token-file, the command
+presents the OIDC token issued by the platform, and an oidc rule in the policy determines the
+identity. The broker is verified against --ca before the token is sent. These certificates are valid
+for one hour by default and cannot be renewed. To replace one, run the command again with --force,
+or run 'waxwing cert agent --token-file'. See docs/operations/oidc.md.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, names []string) error {
 			name := cmp.Or(append(names, "tls")...)
@@ -56,7 +57,8 @@ docs/operations/oidc.md.`,
 			return enrollWithFile(c.Context(), a, name, tokenFile, &to)
 		},
 	}
-	c.Flags().StringVar(&token, "token", "", "the token; WAXWING_TOKEN hides it from other users of this machine")
+	c.Flags().StringVar(&token, "token", "",
+		"enrollment token; set WAXWING_TOKEN instead to hide it from other users of this machine")
 	c.Flags().StringVar(&tokenFile, "token-file", "", tokenFileUsage)
 	to.addFlags(c, "dir", "")
 	return c

@@ -21,7 +21,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/safefile"
 )
 
-const tokenFileUsage = "`file` with an OIDC token of the platform, such as a pod's or a CI job's; needs --ca"
+const tokenFileUsage = "`file` containing an OIDC token issued to a pod, CI job or other workload; requires --ca"
 
 // exchanger gets certificates for an OIDC token, and keeps them in a folder. The folder also gets a copy of the CA file
 // and a context, so a program needs nothing else.

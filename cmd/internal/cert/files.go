@@ -26,7 +26,7 @@ type destination struct {
 
 func (d *destination) addFlags(c *cobra.Command, dirFlag, shorthand string) {
 	flags := c.Flags()
-	flags.StringVarP(&d.dir, dirFlag, shorthand, ".", "folder for NAME.crt, NAME.key and "+ca.RootsFile)
+	flags.StringVarP(&d.dir, dirFlag, shorthand, ".", "directory for NAME.crt, NAME.key and "+ca.RootsFile)
 	flags.BoolVar(&d.force, "force", false, "replace existing files")
 	flags.BoolVar(&d.ifMissing, "if-missing", false,
 		"keep existing files without an error, unless the certificate has expired")

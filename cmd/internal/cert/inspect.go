@@ -17,9 +17,10 @@ func newCertInspect(a *cli.App) *cobra.Command {
 	var onlyIdentity bool
 	var trustDomain, configFile string
 	c := &cobra.Command{Use: "inspect FILE",
-		Short: "Show which identity a broker reads from a certificate, or why it refuses the certificate",
-		Long: `Show which identity a broker reads from a certificate, or why it refuses the certificate. With --ca
-or -c the command verifies the chain, and with --key it checks the private key and its permissions.`,
+		Short: "Show the identity in a certificate, or why a broker would reject it",
+		Long: `Show the identity that a broker derives from a certificate, or why the broker would reject the
+certificate. With --ca or -c, the command verifies the certificate chain. With --key, it checks the
+private key and its file permissions.`,
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) error {
 			o, err := inspectOptions(a, args[0], configFile)
 			if err != nil {
@@ -39,7 +40,7 @@ or -c the command verifies the chain, and with --key it checks the private key a
 			return &cli.ExitError{Code: cli.ExitFailure}
 		}}
 
-	c.Flags().BoolVar(&onlyIdentity, "identity", false, "show only the identity, its role, and the reasons for a refusal")
+	c.Flags().BoolVar(&onlyIdentity, "identity", false, "show only the identity, its role, and any reasons for rejection")
 	c.Flags().StringVar(&trustDomain, "trust-domain", "", "trust domain of the broker (default: that of the certificate)")
 	c.Flags().StringVarP(&configFile, "config", "c", "",
 		"use the trust domain, CAs, CRLs, identity rules and issuers of this broker configuration")

@@ -16,7 +16,7 @@ import (
 func NewPKICommand(a *cli.App) *cobra.Command {
 	var o ca.Options
 	var ifMissing bool
-	c := &cobra.Command{Use: "init DIR", Short: "Create a root CA and an issuing CA in a folder",
+	c := &cobra.Command{Use: "init DIR", Short: "Create a root CA and an issuing CA in a directory",
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) error {
 			if o.TrustDomain == "" {
 				return cli.UsageError("pki init: --trust-domain is required, such as example.org")
@@ -42,12 +42,12 @@ func NewPKICommand(a *cli.App) *cobra.Command {
 		}}
 
 	c.Flags().StringVar(&o.TrustDomain, "trust-domain", "", "SPIFFE trust domain of all identities")
-	c.Flags().BoolVar(&ifMissing, "if-missing", false, "keep an existing CA without an error")
+	c.Flags().BoolVar(&ifMissing, "if-missing", false, "succeed without changes if the CA already exists")
 	c.Flags().StringArrayVar((*[]string)(&o.Hosts), "host", nil, hostUsage+" (default: any)")
 	c.Flags().BoolVar(&o.URIConstraint, "uri-constraint", false, uriConstraintUsage)
 
 	crl := &cobra.Command{Use: "crl DIR",
-		Short: "Renew the CA's revocation list, which expires after 30 days; brokers read it through tls.crl",
+		Short: "Renew the CA's revocation list, which expires after 30 days; brokers load it through tls.crl",
 		Args:  cli.Args(cobra.ExactArgs(1)),
 		RunE: func(_ *cobra.Command, args []string) error {
 			authority, err := ca.Open(args[0])
@@ -59,17 +59,18 @@ func NewPKICommand(a *cli.App) *cobra.Command {
 			return authority.Revoke()
 		}}
 
-	return cli.CommandGroup("pki", "Create and maintain a small certificate authority", c, crl, newPKIExport(a),
+	return cli.CommandGroup("pki", "Create and manage the built-in certificate authority (CA)", c, crl, newPKIExport(a),
 		newPKIAddHost(a), newPKIRotate(a), newPKIStatus(a), newPKIRetire(a))
 }
 
 // newPKIAddHost returns `waxwing pki add-host`. It only changes the CA's folder, and contacts no broker.
 func newPKIAddHost(a *cli.App) *cobra.Command {
 	var rootKey string
-	c := &cobra.Command{Use: "add-host DIR HOST...", Short: "Let the issuing CA in a folder certify more hosts",
-		Long: `Let the issuing CA in a folder certify more hosts. A HOST is a host name, *.DOMAIN, an IP address or a
-network. This needs the root's key. The root and the issuing key stay the same, so no client is
-affected, and all certificates stay valid. 'waxwing cluster add-host' includes this step.`,
+	c := &cobra.Command{Use: "add-host DIR HOST...", Short: "Allow the issuing CA to issue certificates for more hosts",
+		Long: `Allow the issuing CA in DIR to issue certificates for more hosts. Each HOST is a host name,
+*.DOMAIN, an IP address or a network. Requires the root key. The root certificate and the issuing
+key do not change, so clients are unaffected and existing certificates remain valid. 'waxwing
+cluster add-host' performs this step automatically.`,
 		Args: cli.Args(cobra.MinimumNArgs(2)), RunE: func(_ *cobra.Command, args []string) error {
 			dir, hosts := args[0], args[1:]
 			before, err := ca.OpenPublic(dir)
@@ -105,7 +106,7 @@ affected, and all certificates stay valid. 'waxwing cluster add-host' includes t
 func newPKIExport(a *cli.App) *cobra.Command {
 	var passphrase string
 	c := &cobra.Command{Use: "export DIR FILE --passphrase-file FILE",
-		Short: "Write the encrypted issuing key to a file, for nodes that issue certificates",
+		Short: "Export the encrypted issuing key, for nodes that issue certificates",
 		Args:  cli.Args(cobra.ExactArgs(2)), RunE: func(_ *cobra.Command, args []string) error {
 			if passphrase == "" || filepath.Clean(passphrase) == filepath.Clean(args[1]) {
 				return cli.UsageError("pki export: --passphrase-file is required, and must differ from FILE")
@@ -133,6 +134,6 @@ func newPKIExport(a *cli.App) *cobra.Command {
 		}}
 
 	c.Flags().StringVar(&passphrase, "passphrase-file", "",
-		"file with the passphrase; if it does not exist, it is created with a random one")
+		"passphrase file; if it does not exist, it is created with a random passphrase")
 	return c
 }

@@ -29,23 +29,26 @@ func newCertRenew(a *cli.App) *cobra.Command {
 	var pki, ttl string
 	c := &cobra.Command{
 		Use:   "renew [FILE]",
-		Short: "Replace a certificate and its key, and keep the identity",
-		Long: `Replace a certificate and its key, and keep the identity. Running clients and brokers load the new
-files. The key of NAME.crt is NAME.key, or --key. Without FILE, your own certificate is renewed.
+		Short: "Renew a certificate with a new key and the same identity",
+		Long: `Replace a certificate and its key, keeping the same identity. Running clients and brokers reload the
+new files. The key for NAME.crt is read from NAME.key, or from --key. Without FILE, your own
+certificate is renewed.
 
-An issuing broker renews the certificate, also up to 30 days after it has expired. The broker is
-checked against --ca, else the roots.crt beside FILE, else the CA of the context. That file gets the
-brokers' current roots, and loses those that are retired.
+By default, an issuing broker renews the certificate, up to 30 days after it has expired. The broker
+is verified against the first available of --ca, the roots.crt next to FILE, and the context's CA
+file. That file is then updated: the brokers' current root certificates are added, and retired ones
+are removed.
 
-With --pki, the CA in that folder renews it instead. The command then checks the CA's revocation
-list. If a context is selected or a server is named, it also checks the revocations of the brokers,
-which needs the permission 'admin'. A revoked certificate, or that of a removed node, is not renewed.
-If the brokers cannot be asked, it warns and renews, so that you can renew during an outage.`,
+With --pki, the CA in that directory renews the certificate instead, after checking the CA's
+revocation list. If a context is selected or a server is specified, the command also checks the
+cluster's revocations, which requires the 'admin' permission. Revoked certificates and certificates
+of removed nodes are not renewed. If the brokers are unreachable, the command prints a warning and
+proceeds, so that you can renew during an outage.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, files []string) error { return renewCert(c.Context(), a, files, pki, ttl) },
 	}
-	c.Flags().StringVar(&pki, "pki", "", "folder of the CA (default: ask the brokers)")
-	c.Flags().StringVar(&ttl, "ttl", "", "with --pki: lifetime (default: the same as before)")
+	c.Flags().StringVar(&pki, "pki", "", "CA directory (default: renew through the brokers)")
+	c.Flags().StringVar(&ttl, "ttl", "", "with --pki: lifetime (default: unchanged)")
 	return c
 }
 

@@ -25,14 +25,17 @@ func newRevokeReset(a *cli.App) *cobra.Command {
 	var force bool
 	c := &cobra.Command{
 		Use:   "reset --data-dir DIR --node-id ID --since TIME",
-		Short: "Undo recent revocations on stopped nodes, after they have locked out admins or nodes",
-		Long: `Undo all revocations that were added since a time. Stop all nodes, run this on each of them as root
-or as the owner of the data folder, and start them. It needs no certificate and no permission. A node
-logs the revocations that it undoes. Add your own again afterwards, also those of 'waxwing pki retire'.
+		Short: "Undo recent revocations on stopped nodes, to recover from a lockout",
+		Long: `Undo all revocations added since a given time, to recover after administrators or nodes were locked
+out. Stop all nodes, run this command on each one as root or as the owner of the data directory, and
+then start the nodes. No certificate or permission is required. Each node logs the revocations that
+it undoes. Afterward, add your legitimate revocations again, including those made by 'waxwing pki
+retire'.
 
-If a thief has added the revocations, also name the stolen identity, key or certificate. It is revoked in
-the same step, with the tokens and certificates that it has authorised since that time. What earlier
-resets have revoked then stays, unless you have repeated it with 'waxwing revoke add --descendants'.`,
+If an attacker added the revocations, also specify the compromised identity, key or certificate. It
+is revoked in the same step, along with the tokens and certificates that it authorized since that
+time. Revocations made by earlier resets are then kept, unless you have repeated them with 'waxwing
+revoke add --descendants'.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			if dir == "" || id == "" || since == "" {
@@ -82,9 +85,9 @@ resets have revoked then stays, unless you have repeated it with 'waxwing revoke
 	}
 
 	f.add(c)
-	c.Flags().BoolVar(&force, "force", false, "accept --issuer, although a stopped node cannot check it")
-	c.Flags().StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir)")
-	c.Flags().StringVar(&id, "node-id", "", "name of the node (node.id)")
+	c.Flags().BoolVar(&force, "force", false, "accept --issuer even though a stopped node cannot verify it")
+	c.Flags().StringVar(&dir, "data-dir", "", "data directory of the node (node.data_dir)")
+	c.Flags().StringVar(&id, "node-id", "", "node ID (node.id)")
 	c.Flags().StringVar(&since, "since", "", units.Past.Help())
 	return c
 }

@@ -50,7 +50,7 @@ func (f *revokeFlags) value() string { return f.entry.Identity + f.entry.SPKI + 
 func newRevokeAdd(a *cli.App) *cobra.Command {
 	var f revokeFlags
 	c := &cobra.Command{Use: "add",
-		Short: "Revoke an identity, key or certificate; its open connections end within a second",
+		Short: "Revoke an identity, key or certificate, and close its connections within a second",
 		Args:  cli.Args(cobra.NoArgs)}
 	f.add(c)
 	c.Flags().StringVar(&f.entry.Reason, "reason", "", "reason, shown by 'waxwing revoke ls'")
@@ -78,12 +78,12 @@ type revokeOptions struct {
 func addRevokeOptions(c *cobra.Command) *revokeOptions {
 	o, flags := &revokeOptions{}, c.Flags()
 	flags.BoolVar(&o.Force, "force", false,
-		"revoke it even if that cuts off you or a majority of the nodes, or no node knows its issuer")
+		"revoke even if this locks out you or a majority of the nodes, or if no node knows the issuer")
 	flags.BoolVar(&o.Descendants, "descendants", false,
-		"also list and revoke the tokens and certificates that it has authorised, and theirs in turn")
-	flags.BoolVar(&o.keepDescendants, "keep-descendants", false, "the certificates that it has authorized stay valid")
-	flags.StringVar(&o.since, "since", "", "with --descendants: only those authorised since "+units.Past.Help())
-	flags.BoolVar(&o.DryRun, "dry-run", false, "show who is affected, and revoke nothing")
+		"also list and revoke, recursively, the tokens and certificates that it authorized")
+	flags.BoolVar(&o.keepDescendants, "keep-descendants", false, "leave the certificates that it authorized valid")
+	flags.StringVar(&o.since, "since", "", "with --descendants: only those authorized since "+units.Past.Help())
+	flags.BoolVar(&o.DryRun, "dry-run", false, "show who would be affected, without revoking anything")
 	return o
 }
 
@@ -192,9 +192,9 @@ func (o *revokeOptions) checkRenewalsFound(entry *admin.Revocation, r *admin.Rev
 		outcome = "the key would be revoked"
 	}
 
-	return fmt.Errorf("%s, but the cluster knows no certificate with it, so a thief who has renewed one keeps access; "+
-		"revoke its serial with 'waxwing cert revoke FILE --descendants', or its identity with 'waxwing revoke add "+
-		"--identity ID --descendants'", outcome)
+	return fmt.Errorf("%s, but the cluster knows no certificate with it, so an attacker who has renewed one keeps "+
+		"access; revoke its serial with 'waxwing cert revoke FILE --descendants', or its identity with 'waxwing revoke "+
+		"add --identity ID --descendants'", outcome)
 }
 
 // report prints the effects of a revocation: who loses access and, with --descendants, the list of descendants. These
@@ -263,7 +263,7 @@ func silentNodes(list []string) string {
 	if len(list) == 0 {
 		return ""
 	}
-	return ". These nodes did not answer: " + strings.Join(list, ", ")
+	return ". These nodes did not respond: " + strings.Join(list, ", ")
 }
 
 func newRevokeRemove(a *cli.App) *cobra.Command {

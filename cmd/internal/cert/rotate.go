@@ -21,11 +21,12 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/units"
 )
 
-const hostUsage = "name constraint: a host name, *.DOMAIN, an IP address or a network that brokers may have; repeatable"
+const hostUsage = "name constraint: a host name, *.DOMAIN, IP address or network allowed in " +
+	"broker certificates; repeatable"
 
 const (
-	rootKeyUsage       = "file with the root's key (default: DIR/" + ca.RootKeyFile + ")"
-	uriConstraintUsage = "add a name constraint on URIs, for other programs; rustls refuses it"
+	rootKeyUsage       = "root key file (default: DIR/" + ca.RootKeyFile + ")"
+	uriConstraintUsage = "add a URI name constraint, for use by other software; rustls rejects such certificates"
 )
 
 // newPKIRotate returns `waxwing pki rotate`. It only changes the CA's folder, and contacts no broker.
@@ -33,13 +34,13 @@ func newPKIRotate(a *cli.App) *cobra.Command {
 	var o ca.Rotation
 	var stolen bool
 	var since string
-	c := &cobra.Command{Use: "rotate DIR", Short: "Replace the issuing CA in a folder, or the root as well",
-		Long: `Replace the issuing CA in a folder, or with --root the root as well. This needs root.key and
-roots.crt. The new CA may certify the same hosts as the one in ca.crt.
+	c := &cobra.Command{Use: "rotate DIR", Short: "Rotate the issuing CA, and optionally the root CA",
+		Long: `Replace the issuing CA in DIR. With --root, also replace the root CA. Requires root.key and
+roots.crt. The new CA permits the same hosts as the one in ca.crt.
 
-Nothing changes for a cluster until its nodes load the new CA ('waxwing cluster update-hosts' or
-'waxwing pki export'), and the old one stays valid until 'waxwing pki retire'.
-docs/runbooks/change-root.md has all steps.`,
+The cluster is unaffected until its nodes load the new CA (see 'waxwing cluster update-hosts' and
+'waxwing pki export'). The old CA remains valid until you run 'waxwing pki retire'. For the full
+procedure, see docs/runbooks/change-root.md.`,
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(_ *cobra.Command, args []string) (err error) {
 			if stolen != (since != "") {
 				return cli.UsageError("pki rotate: set both --stolen and --since, or neither")
@@ -81,14 +82,14 @@ docs/runbooks/change-root.md has all steps.`,
 		}}
 
 	flags := c.Flags()
-	flags.BoolVar(&o.Root, "root", false, "also replace the root")
+	flags.BoolVar(&o.Root, "root", false, "also replace the root CA")
 	flags.BoolVar(&stolen, "stolen", false,
-		"the old key was stolen: renew only client certificates that 'cert ls' had before --since")
-	flags.StringVar(&since, "since", "", "the earliest moment of the theft: "+units.Past.Help())
+		"the old key is compromised: renew only client certificates recorded in 'cert ls' before --since")
+	flags.StringVar(&since, "since", "", "earliest possible time of the compromise: "+units.Past.Help())
 	flags.StringVar(&o.RootKeyFile, "root-key", "", rootKeyUsage)
-	flags.StringArrayVar((*[]string)(&o.Hosts), "host", nil, hostUsage+" (default: as before)")
-	flags.BoolVar(&o.DropHosts, "drop-hosts", false, "let --host leave out hosts that the CA permits now")
-	flags.BoolVar(&o.AnyHost, "any-host", false, "let the new CA certify any host")
+	flags.StringArrayVar((*[]string)(&o.Hosts), "host", nil, hostUsage+" (default: unchanged)")
+	flags.BoolVar(&o.DropHosts, "drop-hosts", false, "allow --host to omit hosts that the current CA permits")
+	flags.BoolVar(&o.AnyHost, "any-host", false, "allow the new CA to issue certificates for any host")
 	flags.BoolVar(&o.URIConstraint, "uri-constraint", false, "with --root, "+uriConstraintUsage)
 	return c
 }
@@ -110,13 +111,14 @@ func withCA(a *cli.App,
 
 func newPKIStatus(a *cli.App) *cobra.Command {
 	var wait time.Duration
-	c := &cobra.Command{Use: "status DIR", Short: "Show who still uses an older CA than the one in a folder",
-		Long: `Show who still uses an older CA than the one in a folder: nodes, open connections to any node, and
-valid certificates of 'waxwing cert ls' that were not renewed since. An issuing node is also listed
-until idle agents and the holders of OIDC tokens have replaced their certificates. A certificate of
-'waxwing cert issue' that nothing renews shows only while it is connected.
+	c := &cobra.Command{Use: "status DIR", Short: "List the nodes and clients that still use an old CA",
+		Long: `List everything that still uses a CA older than the one in DIR: nodes, open connections to any node,
+and valid certificates in 'waxwing cert ls' that have not been renewed since the rotation. An
+issuing node also remains listed until idle agents and OIDC token holders have replaced their
+certificates. A certificate created by 'waxwing cert issue' and never renewed is listed only while
+it is connected.
 
-The command needs the permissions 'admin' and 'observe', and reads no key from DIR.`,
+Requires the 'admin' and 'observe' permissions. The command does not read any private key from DIR.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: withCA(a, func(ctx context.Context, c *client.Client, authority *ca.Authority) error {
 			for end := time.Now().Add(wait); ; {
@@ -135,24 +137,26 @@ The command needs the permissions 'admin' and 'observe', and reads no key from D
 				}
 			}
 		})}
-	c.Flags().Var((*units.Duration)(&wait), "wait", "wait this long until nobody uses an old CA, or else exit with code 1")
+	c.Flags().Var((*units.Duration)(&wait), "wait",
+		"wait up to this long for old CAs to fall out of use; exit with code 1 on timeout")
 	return c
 }
 
 func newPKIRetire(a *cli.App) *cobra.Command {
 	var force bool
-	c := &cobra.Command{Use: "retire DIR", Short: "Revoke the CAs that 'pki rotate' has replaced, unless they are in use",
-		Long: `Revoke the keys of the issuing CAs and roots that 'waxwing pki rotate' has replaced, and remove them
-from DIR. Nodes and clients that renew their certificates then remove those roots from their files.
-The command is refused while 'waxwing pki status' shows anybody.
+	c := &cobra.Command{Use: "retire DIR",
+		Short: "Revoke the CAs replaced by 'pki rotate', once they are no longer in use",
+		Long: `Revoke the keys of the issuing and root CAs that 'waxwing pki rotate' replaced, and remove those CAs
+from DIR. Nodes and clients that renew their certificates then remove the retired root certificates
+from their files. The command fails while 'waxwing pki status' lists any users of an old CA.
 
-DIR/retired-roots.crt keeps the old roots, only for verifying older backups.`,
+The old root certificates are kept in DIR/retired-roots.crt, only for verifying older backups.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: withCA(a, func(ctx context.Context, c *client.Client, authority *ca.Authority) error {
 			return retire(ctx, a, c, authority, force)
 		})}
 	c.Flags().BoolVar(&force, "force", false,
-		"retire old CAs even if that locks out their users; you and most nodes must use the new CA")
+		"retire old CAs even if this locks out their users; you and a majority of the nodes must use the new CA")
 	return c
 }
 
@@ -165,8 +169,8 @@ func retire(ctx context.Context, a *cli.App, c *client.Client, authority *ca.Aut
 	}
 
 	if len(old) == 0 {
-		return &cli.ExitError{Code: cli.ExitNotFound, Err: fmt.Errorf("pki retire: the folder has no CA that 'waxwing " +
-			"pki rotate' has replaced; revoke any other with 'waxwing revoke add --spki'")}
+		return &cli.ExitError{Code: cli.ExitNotFound, Err: fmt.Errorf("pki retire: the directory contains no CA that " +
+			"'waxwing pki rotate' has replaced; to revoke another CA, use 'waxwing revoke add --spki'")}
 	}
 
 	users, err := oldUsers(ctx, c, authority)

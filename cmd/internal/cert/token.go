@@ -19,24 +19,24 @@ func NewTokenCommand(a *cli.App) *cobra.Command {
 	var lifetime string
 	c := &cobra.Command{
 		Use:   "create --identity NAME",
-		Short: "Print a token with which one service or node gets its certificate",
-		Long: `Print a token with which one service or node gets its certificate: waxwing cert enroll.
-The token is a secret, and works once. The command needs the permission 'issue' for the identity,
-and at least one node must have the setting issuer.file.`,
+		Short: "Create a single-use enrollment token for a service or node",
+		Long: `Print an enrollment token, which a service or node exchanges for its certificate with 'waxwing cert
+enroll'. The token is a secret and can be used only once. Requires the 'issue' permission for the
+identity, and at least one node with issuer.file set.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error { return createToken(c.Context(), a, &f, lifetime) },
 	}
 
 	f.addRole(c)
 	c.Flags().StringVar(&f.id, "identity", "", "name, such as orders, or a full SPIFFE ID")
-	c.Flags().StringVar(&f.ttl, "ttl", "10m", "how long the token can be used, at most 24h")
+	c.Flags().StringVar(&f.ttl, "ttl", "10m", "token lifetime, at most 24h")
 	c.Flags().StringVar(&lifetime, "cert-ttl", "30d", "lifetime of the certificate and of each renewal")
-	return cli.CommandGroup("token", "Create, list and remove tokens that services and nodes exchange for a certificate",
+	return cli.CommandGroup("token", "Create, list and remove enrollment tokens",
 		c, newTokenList(a), newTokenRemove(a))
 }
 
 func newTokenList(a *cli.App) *cobra.Command {
-	return &cobra.Command{Use: "ls", Short: "List the tokens that can still be used, and who has created them",
+	return &cobra.Command{Use: "ls", Short: "List usable enrollment tokens and their creators",
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			list, err := client.Collect(admin.New(c).Certificates().ListTokens(ctx))
@@ -57,7 +57,7 @@ func newTokenList(a *cli.App) *cobra.Command {
 }
 
 func newTokenRemove(a *cli.App) *cobra.Command {
-	return &cobra.Command{Use: "rm ID|TOKEN", Short: "Make a token unusable", Args: cli.Args(cobra.ExactArgs(1)),
+	return &cobra.Command{Use: "rm ID|TOKEN", Short: "Invalidate an enrollment token", Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			return admin.New(c).Certificates().RemoveToken(ctx, args[0])
 		})}

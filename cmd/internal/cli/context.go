@@ -107,7 +107,8 @@ func NewContextCommand(a *App) *cobra.Command {
 		Short: "Add or replace a context (set -s, --cert, --key and --ca), and select it",
 		Args:  Args(cobra.ExactArgs(1)),
 		RunE:  func(_ *cobra.Command, args []string) error { return a.contextAdd(args[0], renews) }}
-	add.Flags().BoolVar(&renews, "renew", false, "renew the certificate automatically when a command finds that it is due")
+	add.Flags().BoolVar(&renews, "renew", false,
+		"renew the certificate automatically when a command finds it due for renewal")
 
 	ls := &cobra.Command{Use: "ls", Short: "List the contexts (saved broker addresses and certificates)",
 		Args: Args(cobra.NoArgs),
@@ -120,7 +121,7 @@ func NewContextCommand(a *App) *cobra.Command {
 		ValidArgsFunction: a.completeContexts,
 		RunE:              func(_ *cobra.Command, args []string) error { return a.contextUse(args[0]) }}
 
-	show := &cobra.Command{Use: "show [NAME]", Short: "Show the settings in use and where each one comes from",
+	show := &cobra.Command{Use: "show [NAME]", Short: "Show the effective connection settings and the source of each",
 		Args: Args(cobra.MaximumNArgs(1)), ValidArgsFunction: a.completeContexts,
 		RunE: func(_ *cobra.Command, args []string) error {
 			if len(args) == 1 {

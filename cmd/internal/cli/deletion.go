@@ -98,7 +98,7 @@ func OrUnknownLoss(loss client.TopicLoss, err error) (client.TopicLoss, error) {
 		return loss, err
 	}
 
-	const line = "The broker is too old to preview this. A queue may delete the jobs that the group has not finished."
+	const line = "The broker is too old to preview this. A queue may delete the records that the group has not finished."
 	return client.TopicLoss{Lines: []string{line}, Deletes: true}, nil
 }
 

@@ -27,11 +27,12 @@ func (a *App) AddFlags(root *cobra.Command) {
 	p.StringVar(&f.trustDomain, "server-trust-domain", "",
 		"SPIFFE trust domain of the broker (default: that of your certificate)")
 	p.StringVar(&f.keyMode, "key-mode", "",
-		"any: accept a private key that all users can read, as containers often mount it")
-	p.StringVar(&f.discovery, "discovery", "", "off: use only the given servers, and no other members of their cluster")
+		"any: accept a world-readable private key, as is common for keys mounted into containers")
+	p.StringVar(&f.discovery, "discovery", "",
+		"off: connect only to the given servers, without discovering other cluster members")
 	p.StringVarP(&f.Output, "output", "o", "",
 		"output format: table or json; for sub also pretty, raw, body, jsonl; for bench also gobench, csv")
-	p.StringVar(&f.timeout, "timeout", "", "maximum time for one request, such as 5s (default 10s)")
+	p.StringVar(&f.timeout, "timeout", "", "request timeout, such as 5s (default 10s)")
 	p.StringVar(&f.Color, "color", "auto", "use colors: auto, always or never")
 	p.BoolVar(&f.Wide, "wide", false, "show tables in full, even if they are wider than the terminal")
 	p.BoolVarP(&f.Quiet, "quiet", "q", false, "print only results")
@@ -94,5 +95,5 @@ var errNotConfirmed = errors.New("not confirmed")
 // LocalFlag adds --local to a command that reads.
 func LocalFlag(c *cobra.Command, to *bool) {
 	c.Flags().BoolVar(to, "local", false,
-		"read the local state of the connected node; it may miss the latest changes, but works for 15 s without a majority")
+		"read the connected node's local state, which may be stale but stays available for 15 s without a majority")
 }

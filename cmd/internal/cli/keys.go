@@ -113,7 +113,7 @@ func (f *firstBytes) Write(b []byte) (int, error) {
 func (a *App) KeyFlag(c *cobra.Command) func() (*keyring.Ring, error) {
 	var s KeySource
 	c.Flags().StringVar(&s.File, "encryption-key-file", "",
-		"keys of an encrypted data folder, as in encryption.key_file; a pipe works, too")
+		"key file for an encrypted data directory, as in encryption.key_file; may be a pipe")
 	return func() (*keyring.Ring, error) {
 		if s.File == "" {
 			s.File = a.Env("WAXWING_ENCRYPTION_KEY_FILE")

@@ -20,7 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/identity/ca"
 )
 
-const pkiUsage = "the folder of the CA (default: DIR/pki)"
+const pkiUsage = "CA directory (default: DIR/pki)"
 
 // addHost has the flags of cluster add-host.
 type addHost struct {
@@ -34,18 +34,19 @@ type addHost struct {
 func newClusterAddHost(a *cli.App) *cobra.Command {
 	var o addHost
 	c := &cobra.Command{Use: "add-host DIR HOST",
-		Short: "Write the certificates and configuration for the host of an additional or a replacement node",
-		Long: `Write the new folder DIR/hosts/HOST, as 'cluster init' has done for the first hosts, and with the
-settings that it was given. Copy the content to the host, start the node, and run the command that
-this one prints. docs/runbooks/nodes.md has all steps.
+		Short: "Generate certificates and configuration for an additional or replacement node",
+		Long: `Create the directory DIR/hosts/HOST with the same layout and options that 'cluster init' used for
+the initial hosts. Copy its contents to the host, start the node, and run the command shown in the
+output. For the full procedure, see docs/runbooks/nodes.md.
 
-A voter gets the issuing key, and a standby does not. If the issuing CA does not permit HOST yet, the
-command adds it, which needs the root's key. No other node and no client needs a change.
+Voters receive the issuing key; standbys do not. If the issuing CA does not yet permit HOST, the
+command adds it, which requires the root key. Other nodes and clients need no changes.
 
-The command asks the cluster for its members, which needs the permission "observe". If a member is at
-HOST, the folder has its ID and role. It also gets the settings that the voters share, such as their
-ports, limits, archive and encryption. The command names the secret files that you must bring. With
---join or --alone, it does not contact the cluster, and you add those settings yourself.`,
+The command queries the cluster's membership, which requires the 'observe' permission. If a member
+already exists at HOST, its ID and role are reused. The configuration also includes the settings
+that the voters share, such as ports, limits, archive and encryption, and the command lists the
+secret files that you must copy yourself. With --join or --alone, the cluster is not contacted, and
+you must add the shared settings manually.`,
 		Args: cli.Args(cobra.ExactArgs(2)),
 		RunE: func(c *cobra.Command, args []string) error {
 			if err := o.run(c.Context(), a, filepath.Clean(args[0]), args[1]); err != nil {
@@ -56,19 +57,20 @@ ports, limits, archive and encryption. The command names the secret files that y
 
 	o.settings.addFlags(c)
 	p := c.Flags()
-	p.BoolVar(&o.standby, "standby", false, "the node keeps a copy for a failover, but never votes or issues certificates")
-	p.StringVar(&o.id, "id", "", "the node's ID (default: that of the member at HOST, or the next node-N)")
+	p.BoolVar(&o.standby, "standby", false,
+		"configure a standby, which keeps a replica for failover but never votes or issues certificates")
+	p.StringVar(&o.id, "id", "", "node ID (default: the ID of the member at HOST, or the next node-N)")
 	p.StringVar(&o.pki, "pki", "", pkiUsage)
-	p.StringVar(&o.rootKey, "root-key", "", "file with the root's key (default: root.key in the folder of the CA)")
-	p.StringSliceVar(&o.join, "join", nil, "the cluster's voters, as `ID@HOST:PORT,...`; needs --id")
-	p.BoolVar(&o.alone, "alone", false, "a single node, on which to restore a backup; needs --id")
+	p.StringVar(&o.rootKey, "root-key", "", "root key file (default: root.key in the CA directory)")
+	p.StringSliceVar(&o.join, "join", nil, "the cluster's voters, as `ID@HOST:PORT,...`; requires --id")
+	p.BoolVar(&o.alone, "alone", false, "configure a single node for restoring a backup; requires --id")
 	return c
 }
 
 func (o *addHost) run(ctx context.Context, a *cli.App, dir, host string) error {
 	saved, err := loadSettings(dir)
 	if err != nil {
-		return cli.UsageError("%w; DIR must be the folder of 'waxwing cluster init'", err)
+		return cli.UsageError("%w; DIR must be the directory created by 'waxwing cluster init'", err)
 	}
 
 	h, err := o.describe(saved, host)
@@ -244,8 +246,8 @@ func (h *hostFolder) place(info *admin.ClusterInfo) (next string, err error) {
 			replaces = host == h.host && h.standby == (m.Role == admin.MemberStandby)
 			continue
 		case host == "" || isLoopback(host):
-			return "", fmt.Errorf("other hosts cannot reach node %[1]s at %[2]q; first give it a folder with a name that "+
-				"they can reach: waxwing cluster add-host DIR NAME --id %[1]s", m.ID, m.Client)
+			return "", fmt.Errorf("other hosts cannot reach node %[1]s at %[2]q; first generate its files for a host name "+
+				"that they can reach: waxwing cluster add-host DIR NAME --id %[1]s", m.ID, m.Client)
 		case hostOf(m.Peer) == "": // A single node has no peer address yet.
 			h.join = append(h.join, joinEntry(m.ID, host, h.shared.peerPort()))
 		default:
@@ -269,7 +271,7 @@ func (h *hostFolder) place(info *admin.ClusterInfo) (next string, err error) {
 	case len(h.join) == 1:
 		return "the node runs alone; before you add others, list it and one of them in its cluster.join", nil
 	case replaces:
-		return "start the node; if its data folder is empty, run: waxwing cluster replace " + h.id + " --wait", nil
+		return "start the node; if its data directory is empty, run: waxwing cluster replace " + h.id + " --wait", nil
 	case h.standby:
 		return "start the node, and run: waxwing cluster join " + self + " --standby --wait", nil
 	}

@@ -27,7 +27,7 @@ const startTimeout = 30 * time.Second
 // explainAfter is how long a wait lasts before it prints what is wrong with the node. Until then it may be starting.
 const explainAfter = 10 * time.Second
 
-const waitUsage = "wait until the node can vote or, as a standby, has caught up, and show its progress"
+const waitUsage = "wait, showing progress, until the node becomes a voter or the standby has caught up"
 
 // awaitNode shows the progress of a new node, and returns once it can vote or, as a standby, has caught up. standby
 // says that the node is meant to become a standby, so a vote that it still has does not end the wait.

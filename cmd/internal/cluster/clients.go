@@ -24,14 +24,15 @@ type clientsJSON struct {
 
 // NewClientsCommand makes the command that lists client connections.
 func NewClientsCommand(a *cli.App) *cobra.Command {
-	return &cobra.Command{Use: "clients", Short: "List the clients that are connected to any node",
-		Long: `List the client connections of all nodes, those that expire soonest first. A connection expires with
-its certificate, or earlier if the policy sets a maximum age. This needs the permission 'observe'.
+	return &cobra.Command{Use: "clients", Short: "List client connections on all nodes",
+		Long: `List the client connections on all nodes, ordered by expiry time, soonest first. A connection
+expires with its certificate, or earlier if the policy sets a maximum age. Requires the 'observe'
+permission.
 
-PUBLISH/S and READ/S are bytes per second of the whole identity, over all nodes and protocols. An
-identity that has traffic but no connection just now has a row, too.
+PUBLISH/S and READ/S are bytes per second for the whole identity, across all nodes and protocols. An
+identity with recent traffic is listed even if it has no open connection.
 
-If a node does not answer, the clients of the others are listed and the exit code is 1.`,
+If a node does not respond, the command lists the clients of the other nodes and exits with code 1.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			list, silent, err := admin.New(c).Cluster().Clients(ctx)

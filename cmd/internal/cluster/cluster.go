@@ -22,7 +22,7 @@ import (
 
 // NewCommand returns `waxwing cluster`.
 func NewCommand(a *cli.App) *cobra.Command {
-	return cli.CommandGroup("cluster", "Set up a cluster, and show, add and remove its nodes", newClusterInit(a),
+	return cli.CommandGroup("cluster", "Set up a cluster and manage its membership", newClusterInit(a),
 		newClusterAddHost(a), newClusterUpdateHosts(a),
 		newClusterStatus(a), newClusterMembers(a), newClusterJoin(a), newClusterReplace(a), newClusterRemove(a),
 		newClusterTransfer(a), newClusterAcceptClock(a), newClusterFinalize(a), newClusterRecover(a), newClusterFence(a),
@@ -91,23 +91,24 @@ func archiveLine(s *protocol.ArchiveStatus) string {
 
 // tierLines describes the tier: one line with its sizes, and then one for each problem.
 func tierLines(s *protocol.TierSummary) []string {
-	lines := []string{fmt.Sprintf("tier: %v in the bucket, %v on the disk of %s", cli.Bytes(s.Bytes),
+	lines := []string{fmt.Sprintf("tiered storage: %v in the bucket, %v on the disk of %s", cli.Bytes(s.Bytes),
 		cli.Bytes(s.LocalBytes), s.Node)}
 	if s.HasBacklog {
 		lines[0] += fmt.Sprintf(", %v due to move", cli.Bytes(s.BacklogBytes))
 	}
 
 	for _, problem := range s.Errors {
-		lines = append(lines, "tier: it fails on "+cli.Printable(problem))
+		lines = append(lines, "tiered storage: failing on "+cli.Printable(problem))
 	}
 
 	for _, l := range s.Losses {
-		lines = append(lines, cli.Printable(fmt.Sprintf("tier: cannot be read: %s --partition %d --offsets %d-%d (%s %s)",
+		lines = append(lines, cli.Printable(fmt.Sprintf("tiered storage: cannot be read: %s --partition %d --offsets "+
+			"%d-%d (%s %s)",
 			l.Topic, l.Partition, l.First, l.Last, l.Object, l.Problem)))
 	}
 
 	for _, advice := range s.Advice {
-		lines = append(lines, "tier: "+cli.Printable(advice))
+		lines = append(lines, "tiered storage: "+cli.Printable(advice))
 	}
 	return lines
 }
@@ -130,7 +131,7 @@ func membersTable(c *admin.ClusterInfo) *cli.Table {
 func newClusterMembers(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "members",
-		Short: "List the nodes with their votes, addresses and disks, and the IDs of removed nodes",
+		Short: "List the nodes with their voting status, addresses and disks, and the IDs of removed nodes",
 		Args:  cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return printCluster(c.Context(), a, func(info *admin.ClusterInfo) error {
@@ -226,21 +227,23 @@ func newClusterJoin(a *cli.App) *cobra.Command {
 	var wait, standby, force bool
 	c := &cobra.Command{
 		Use:   "join NODE@HOST:PORT",
-		Short: "Add a node to the cluster, or change the address of a member",
-		Long: `Add a node to the cluster. HOST:PORT is the address at which the other nodes reach its peer port.
-Start the new node before or after this command, with cluster.bootstrap_expect 0 and a cluster.join
-that lists the node itself and at least one member.
+		Short: "Add a node to the cluster, or change a member's address",
+		Long: `Add a node to the cluster. HOST:PORT is the peer address at which the other nodes reach it. Start
+the new node before or after running this command, with cluster.bootstrap_expect set to 0 and a
+cluster.join that lists the node itself and at least one existing member.
 
-The leader then sends the node all data. The node can vote once it has stayed within 1,000 entries
-of the leader for 3 s. A node that was removed needs an empty data folder. The command fails if the
-node answers and would be refused; for a member that has lost its disk, see 'cluster replace'.
+The leader replicates all data to the node, which becomes a voter once it has stayed within 1,000
+entries of the leader for 3 s. A previously removed node must start with an empty data directory.
+The command fails if the node is reachable and would be rejected. For a member that has lost its
+disk, use 'cluster replace'.
 
 If NODE is already a member, the command changes its address. Start the node at the new address with
-its data folder. The command can be repeated.
+its existing data directory. The command is idempotent.
 
-With --standby the node gets all data and never votes, so it can be far away. If the other nodes are
-lost, 'cluster recover' makes it a cluster. A member that votes loses its vote and keeps its data. A
-node stays a standby until it is removed.`,
+With --standby, the node replicates all data but never votes, so it can run at a remote site. If the
+other nodes are lost, 'cluster recover' turns the standby into a new cluster. An existing voter that
+is joined with --standby stops voting and keeps its data. A node remains a standby until it is
+removed.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			n, err := config.ParseNode(args[0])
@@ -284,9 +287,10 @@ node stays a standby until it is removed.`,
 	}
 
 	c.Flags().BoolVar(&wait, "wait", false, waitUsage)
-	c.Flags().BoolVar(&standby, "standby", false, "the node never votes, and no acknowledgement waits for it")
+	c.Flags().BoolVar(&standby, "standby", false,
+		"add the node as a standby, which never votes or delays acknowledgements")
 	c.Flags().BoolVar(&force, "force", false,
-		"with --standby: make it a standby even if no other voter issues certificates")
+		"with --standby: proceed even if no other voter issues certificates")
 	return c
 }
 
@@ -301,14 +305,14 @@ func newClusterReplace(a *cli.App) *cobra.Command {
 	var wait bool
 	c := &cobra.Command{
 		Use:   "replace NODE",
-		Short: "Let a node that has lost its disk rejoin with an empty one, and copy the data again",
-		Long: `Accept the empty disk of a member in place of its lost one. Start the node first, with its
-certificate, its configuration and an empty data folder. The leader removes the old member and adds
-the new one, which votes once it has caught up; a standby stays one. The old data folder is refused
-from then on.
+		Short: "Rejoin a node that has lost its disk, and replicate the data to it again",
+		Long: `Replace a member's lost disk with an empty one. Start the node first, with its certificate, its
+configuration and an empty data directory. The leader removes the old member and adds the new one,
+which becomes a voter once it has caught up. A standby remains a standby. The old data directory is
+rejected from then on.
 
-A majority must be in contact without this node, and no other node may be catching up. With
-cluster.replace_lost_nodes the leader does all this by itself.`,
+The cluster must have a reachable majority without this node, and no other node may be catching up.
+With cluster.replace_lost_nodes, the leader performs the replacement automatically.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			if err := replaceNode(ctx, a, c, args[0], wait); err != nil {
@@ -335,21 +339,21 @@ func newClusterRemove(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "remove NODE | --all-but NODE,...",
 		Short: "Remove a node from the cluster permanently",
-		Long: `Remove a node from the cluster permanently. The other nodes refuse its data folder from then on; its
-ID can join again with an empty one. If it is running, it exits with code 76. If it is the leader,
-it transfers leadership first. No acknowledged record is lost.
+		Long: `Remove a node from the cluster permanently. The other nodes reject its data directory from then on,
+but its ID can rejoin with an empty directory. A running node exits with code 76 when it is removed.
+The leader transfers leadership before it is removed. No acknowledged records are lost.
 
-Its certificate stays valid, but is not renewed. If its key may be in other hands, add --revoke, which
-revokes its identity; then the ID can join again only after 'waxwing revoke rm'.
+The node's certificate remains valid but is no longer renewed. If its key may be compromised, add
+--revoke to revoke the node's identity. The ID can then rejoin only after 'waxwing revoke rm'.
 
---all-but removes every member that the list does not name, one at a time. It succeeds if there is
-none. Otherwise each name must be a member. It also needs the permission "observe". With --revoke, the
-nodes that were removed earlier are revoked, too.
+--all-but removes all members that are not listed, one at a time, and also requires the 'observe'
+permission. It succeeds if there is nothing to remove. Otherwise, every listed node must be a
+member. Combined with --revoke, it also revokes nodes that were removed earlier.
 
-The command fails if the leader is not in contact with a majority of the remaining voters, because
-the cluster would stop. With --force, the node is removed nevertheless, and the cluster continues,
-without losing anything, once enough of the other nodes are back. The last node in contact cannot be
-removed. It also takes --force to remove the last voter that issues certificates.`,
+The command fails if the leader cannot reach a majority of the remaining voters, because the cluster
+would become unavailable. --force removes the node anyway; the cluster then resumes without data
+loss once enough of the other nodes return. The last reachable node cannot be removed. Removing the
+last voter that issues certificates also requires --force.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, nodes []string) error {
 			if (len(nodes) > 0) == (len(keep) > 0) {
@@ -399,7 +403,7 @@ removed. It also takes --force to remove the last voter that issues certificates
 	c.Flags().StringSliceVar(&keep, "all-but", nil, "remove every member except these `nodes`")
 	c.Flags().BoolVar(&revoke, "revoke", false, "also revoke the identity of the node")
 	c.Flags().BoolVar(&force, "force", false,
-		"remove the node even if the cluster then stops, or no voter issues certificates")
+		"remove the node even if the cluster becomes unavailable or no remaining voter issues certificates")
 	return c
 }
 
@@ -500,15 +504,17 @@ func removesAllIssuers(members []admin.MemberInfo, keep []string) (removes bool)
 func newClusterAcceptClock(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "accept-clock",
-		Short: "Set the clock for timestamps and retention after the whole cluster was stopped for more than 7 days",
-		Long: `Set log time, the cluster's clock for timestamps and retention, to the nodes' clocks. This is only
-needed after the whole cluster was stopped for more than 7 days; after shorter stops it happens
-automatically. If the clocks are more than 7 days ahead, they may be wrong, so an administrator must
-confirm them. Check them first (CLOCK_MS in 'waxwing cluster status'): log time never goes back.
+		Short: "Advance log time to the node clocks after a cluster shutdown of more than 7 days",
+		Long: `Set log time, the cluster's clock for timestamps and retention, to the time of the node clocks. This
+is necessary only after the whole cluster was stopped for more than 7 days; after a shorter
+shutdown, log time advances automatically. A jump of more than 7 days may indicate wrong clocks, so
+an administrator must confirm it. Check the clocks first (CLOCK_MS in 'waxwing cluster status'),
+because log time never moves backward.
 
-Until you run this command, records with a TTL or a delay are refused, and other records get a time
-from before the stop. The same holds after the restore of a backup that is older than 7 days.
-Retention by age does not count the time of a stop, so this command deletes no records by their age.`,
+Until you run this command, records with a TTL or a delay are rejected, and other records receive
+timestamps from before the shutdown. The same applies after restoring a backup that is more than 7
+days old. Age-based retention does not count downtime, so this command does not cause records to be
+deleted by age.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			question := "Set log time to the time of the nodes' clocks? This cannot be undone."
@@ -529,7 +535,7 @@ Retention by age does not count the time of a stop, so this command deletes no r
 func newClusterTransfer(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "transfer-leader [NODE]",
-		Short: "Transfer leadership to NODE, or to the node with the newest log",
+		Short: "Transfer leadership to NODE, or to the node with the most up-to-date log",
 		Args:  cli.Args(cobra.MaximumNArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			request, cancel := a.SlowRequest(ctx)

@@ -33,9 +33,10 @@ func TestAllBut(t *testing.T) {
 
 func TestTierLines(t *testing.T) {
 	for leader, want := range map[string]string{
-		"n2": "2 B on the disk of n2, 7 B due to move\ntier: it fails on node n3: no marker\ntier: not swept",
-		"n3": "3 B on the disk of n3\ntier: it fails on node n3: no marker",
-		"":   "1 B on the disk of n1\ntier: it fails on node n3: no marker",
+		"n2": "2 B on the disk of n2, 7 B due to move\ntiered storage: failing on node n3: no marker\n" +
+			"tiered storage: not swept",
+		"n3": "3 B on the disk of n3\ntiered storage: failing on node n3: no marker",
+		"":   "1 B on the disk of n1\ntiered storage: failing on node n3: no marker",
 	} {
 		info := &admin.ClusterInfo{Leader: leader, Members: []protocol.MemberInfo{{ID: "n0", Error: "no answer"}}}
 		for i, s := range []protocol.TierStatus{{}, {BacklogBytes: 7, Advice: []string{"not swept"}}, {Error: "no marker"}} {
@@ -43,7 +44,7 @@ func TestTierLines(t *testing.T) {
 			info.Members = append(info.Members,
 				protocol.MemberInfo{ID: fmt.Sprint("n", i+1), NodeFigures: protocol.NodeFigures{Tier: &s}})
 		}
-		if got := strings.Join(tierLines(info.Tier()), "\n"); got != "tier: 9 B in the bucket, "+want {
+		if got := strings.Join(tierLines(info.Tier()), "\n"); got != "tiered storage: 9 B in the bucket, "+want {
 			t.Errorf("leader %q: got %q, want it to end with %q", leader, got, want)
 		}
 	}

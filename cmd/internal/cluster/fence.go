@@ -17,18 +17,18 @@ func newClusterFence(a *cli.App) *cobra.Command {
 	var old string
 	c := &cobra.Command{
 		Use:   "fence",
-		Short: "After a failover or a restore, keep the old cluster from taking writes",
-		Long: `Declare that this cluster replaces the one that it was recovered or restored from. Run it against
-the new cluster after a real failover, and never after a rehearsal.
+		Short: "Stop the old cluster from accepting writes after a failover or restore",
+		Long: `Declare that this cluster replaces the cluster from which it was recovered or restored. Run the
+command against the new cluster after a real failover. Never run it after a rehearsal.
 
-This declaration, the fence, is signed with your key. The nodes and native clients of the new cluster
-carry it to the old one, which then refuses all records, and all clients but those with the permission
-"admin" or "observe". The old cluster accepts the fence only if your certificate is still valid, and
-has the permission "admin" there; otherwise run the command again. 'waxwing cluster status' warns
-until the old cluster has confirmed it.
+The declaration, called a fence, is signed with your key. The new cluster's nodes and native clients
+deliver the fence to the old cluster, which then rejects all records, and all clients except those
+with the 'admin' or 'observe' permission. The old cluster accepts the fence only if your certificate
+is still valid and has the 'admin' permission there; otherwise, run the command again. 'waxwing
+cluster status' shows a warning until the old cluster confirms the fence.
 
-With tiered topics, this cluster also takes over the old one's objects in the bucket. The old one then
-deletes none, even if the fence never reaches it.`,
+If there are tiered topics, this cluster also takes ownership of the old cluster's objects in the
+bucket. The old cluster then stops deleting objects, even if the fence never reaches it.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			question := "Stop the old cluster from taking writes, as soon as it can be reached?"
@@ -58,20 +58,23 @@ deletes none, even if the fence never reaches it.`,
 		},
 	}
 
-	c.Flags().BoolVar(&gone, "gone", false, "the old cluster is destroyed: stop the warning about it in 'cluster status'")
+	c.Flags().BoolVar(&gone, "gone", false,
+		"declare the old cluster destroyed, which clears its warning in 'cluster status'")
 	c.Flags().StringVar(&old, "old", "",
-		"stop writes to the earlier cluster with this `ID`, after several restores without 'cluster fence'")
+		"fence the earlier cluster with this `ID`, after several restores without 'cluster fence'")
 	return c
 }
 
 func newClusterUnfence(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "unfence",
-		Short: "Undo 'cluster fence': let a cluster that was replaced in a failover or restore take writes again",
-		Long: `Let a fenced cluster serve again. Run it against the old cluster, after you have stopped the new
-one: the records written to the two are never merged. The new cluster cannot fence it again. As
-after a recovery, open transactions are aborted and Kafka groups lose their members. Tiered records
-may be missing if you have deleted this cluster's archive meanwhile.`,
+		Short: "Allow a fenced cluster to accept writes again",
+		Long: `Return a fenced cluster to service. Stop the new cluster first, because records written to the two
+clusters are never merged, and then run the command against the old cluster. The new cluster cannot
+fence it again.
+
+As after a recovery, open transactions are aborted and Kafka groups lose their members. Tiered
+records may be missing if you deleted this cluster's archive in the meantime.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			question := "Let this cluster take writes again, although another one has replaced it?"

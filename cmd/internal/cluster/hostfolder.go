@@ -84,8 +84,8 @@ func (s *hostSettings) save(dir string) error {
 // addFlags adds a flag for each setting, with its present value as the default.
 func (s *hostSettings) addFlags(c *cobra.Command) {
 	p := c.Flags()
-	p.StringVar(&s.ConfigDir, "config-dir", s.ConfigDir, "folder for configuration and certificates on each host")
-	p.StringVar(&s.DataDir, "data-dir", s.DataDir, "folder for the records on each host")
+	p.StringVar(&s.ConfigDir, "config-dir", s.ConfigDir, "directory for configuration and certificates on each host")
+	p.StringVar(&s.DataDir, "data-dir", s.DataDir, "data directory on each host")
 	p.StringVar(&s.TTL, "ttl", s.TTL, "lifetime of a node's certificate and of each renewal")
 	p.StringVar(&s.SharedName, "shared-name", s.SharedName, "DNS name or IP address to add to every node's certificate")
 }
@@ -228,7 +228,7 @@ tls:
 policy: {file: %q}
 `
 
-const voterIssuer = `issuer: # with this key the node enrols services, and renews their certificates and its own
+const voterIssuer = `issuer: # with this key the node enrolls services, and renews their certificates and its own
   file: %q
   passphrase_file: %q
   hosts: %s # "*" means all that the issuing CA permits
@@ -286,7 +286,7 @@ type writtenFolder struct {
 func copyTo(dir string) string { return "copy its content to " + dir + " on that host" }
 
 func printFolders(a *cli.App, list ...writtenFolder) error {
-	t := &cli.Table{Head: []string{"FOLDER", "FOR", "NEXT"}}
+	t := &cli.Table{Head: []string{"DIRECTORY", "FOR", "NEXT"}}
 	for _, f := range list {
 		t.Add(f.Folder, f.For, f.Next)
 	}

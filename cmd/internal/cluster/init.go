@@ -37,17 +37,18 @@ func newClusterInit(a *cli.App) *cobra.Command {
 	s := setup{hostSettings: defaultSettings()}
 	var adminTTL string
 	c := &cobra.Command{Use: "init DIR HOST... --trust-domain NAME",
-		Short: "Write the certificates and the configuration of a new cluster: a folder for each host",
-		Long: `Write the certificates and the configuration of a new cluster into the new folder DIR. A HOST is the
-DNS name or IP address by which nodes and clients reach a machine. Name an odd number, usually 3.
+		Short: "Generate certificates and configuration for each host of a new cluster",
+		Long: `Generate the certificates and configuration for a new cluster in the new directory DIR. Each HOST is
+the DNS name or IP address at which nodes and clients reach a machine. Specify an odd number of
+hosts, usually 3.
 
-  DIR/hosts/HOST   copy its content to /etc/waxwing on that host
+  DIR/hosts/HOST   node files; copy the contents to /etc/waxwing on that host
   DIR/admin        the only identity with permissions; use it with WAXWING_CONFIG_DIR=DIR/admin
-  DIR/pki          the root's key; it goes to no host, so take it offline
+  DIR/pki          the root key; no host needs it, so store it offline
 
-The nodes renew their own certificates. The admin's is renewed when you run commands with it. The CA
-can certify only these hosts and those of --allow-host and --shared-name, until 'cluster add-host'
-adds one. docs/operations/cluster.md has all steps.`,
+Nodes renew their own certificates. The admin certificate is renewed when you run commands with it.
+The CA can issue certificates only for the listed hosts and those given with --allow-host and
+--shared-name; 'cluster add-host' adds more. For the full procedure, see docs/operations/cluster.md.`,
 		Args: cli.Args(cobra.MinimumNArgs(2)),
 		RunE: func(_ *cobra.Command, args []string) error {
 			var err error
@@ -58,7 +59,7 @@ adds one. docs/operations/cluster.md has all steps.`,
 			}
 
 			dir := filepath.Clean(args[0])
-			if err := createFolder(dir, "name a new folder", s.write); err != nil {
+			if err := createFolder(dir, "specify a new directory", s.write); err != nil {
 				return fmt.Errorf("cluster init: %w", err)
 			}
 			return s.print(a, dir)
@@ -67,7 +68,7 @@ adds one. docs/operations/cluster.md has all steps.`,
 	p := c.Flags()
 	p.StringVar(&s.trustDomain, "trust-domain", "", "SPIFFE trust domain of all identities, such as example.org")
 	p.StringArrayVar(&s.extraHosts, "allow-host", nil,
-		"a host name, *.DOMAIN, an IP address or a network that nodes may have later; repeatable")
+		"host name, *.DOMAIN, IP address or network to permit for future nodes; repeatable")
 	p.StringVar(&adminTTL, "admin-ttl", "365d", "lifetime of the admin's certificate and of each renewal")
 	s.addFlags(c)
 	return c

@@ -29,26 +29,30 @@ func newClusterRecover(a *cli.App) *cobra.Command {
 	var loadKeys func() (*keyring.Ring, error)
 	c := &cobra.Command{
 		Use:   "recover -c FILE | --data-dir DIR",
-		Short: "Create a new cluster from one stopped node after the majority was lost permanently",
-		Long: `Create a new cluster from the data folder of one stopped node. Use this only if the majority of the
-cluster is lost permanently. If the other nodes may come back, restore them instead: then nothing is
-lost. The command only needs access to the folder.
+		Short: "Create a new cluster from one stopped node after permanent loss of the majority",
+		Long: `Create a new cluster from the data directory of one stopped node. Use this command only if a
+majority of the nodes is permanently lost. If the other nodes can be brought back, do that instead,
+because it loses no data. The command requires only access to the data directory.
 
-It first reads the whole folder, prints what it found, and asks for confirmation. If several nodes
-have survived, run it with --dry-run on each, and recover the one with the highest last term or, if
-that is equal, the highest last entry. If the data is damaged, the command fails without changing
-anything. A single node needs no recovery, unless it has lost the end of its raft log; then the
-command makes a new cluster of it, without that end.
+The command first reads the whole directory, prints its findings, and prompts for confirmation. If
+several nodes survived, run it with --dry-run on each, and recover the node with the highest last
+term or, if the terms are equal, the highest last entry. If the data is corrupt, the command fails
+without changing anything. A single-node cluster needs recovery only if it has lost the end of its
+Raft log; the command then creates a new cluster without the lost entries.
 
-On a standby this is the failover. If the standby runs and knows no leader, it stops for the command,
-and then starts again by itself. The command does not read the records in its sealed segments, so its
-time does not grow with them. 'waxwing storage scrub' checks them later, while the node serves.
+On a standby, this command performs the failover. A running standby that has no leader stops for the
+recovery and then restarts automatically. The records in the standby's sealed segments are not read,
+so recovery time does not depend on their size. Check them later with 'waxwing storage scrub', while
+the node is serving.
 
-After the recovery, the node is the only member of a new cluster with a new ID. It keeps its records
-with their offsets, and topics, policy, revocations and producers. Acknowledged records that this
-node does not have are lost. Open transactions are aborted, and the command prints what is left to
-do for clients. The other nodes are removed, and can join again only with empty data folders. If the
-command is interrupted, no broker starts on the folder until you have run it again. It can be repeated.`,
+After recovery, the node is the only member of a new cluster with a new ID. It keeps its records and
+their offsets, topics, policy, revocations and producers. Acknowledged records that were not
+replicated to this node are lost. Open transactions are aborted, and the command prints the
+remaining steps for clients. The other nodes are removed, and can rejoin only with empty data
+directories.
+
+If the command is interrupted, no broker can start on the directory until you run the command again.
+It is safe to repeat.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			keys, err := loadKeys()
@@ -67,9 +71,9 @@ command is interrupted, no broker starts on the folder until you have run it aga
 	}
 
 	f := c.Flags()
-	f.StringVarP(&file, "config", "c", "", "configuration file of the node")
-	f.StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir), if there is no configuration file")
-	f.BoolVar(&dry, "dry-run", false, "print the findings and change nothing")
+	f.StringVarP(&file, "config", "c", "", "node configuration file")
+	f.StringVar(&dir, "data-dir", "", "data directory of the node (node.data_dir), if there is no configuration file")
+	f.BoolVar(&dry, "dry-run", false, "print the findings without changing anything")
 	losttail.AddMinEpoch(c, &minEpoch)
 	loadKeys = a.KeyFlag(c)
 	return c
@@ -87,7 +91,7 @@ type survivorFolder struct {
 func survivorOf(ctx context.Context, a *cli.App, file, dir string, keys *keyring.Ring) (survivorFolder, error) {
 	if (file == "") == (dir == "") {
 		return survivorFolder{}, cli.UsageError(
-			"cluster recover: set either -c (the node's configuration) or --data-dir (its data folder)")
+			"cluster recover: set either -c (the node's configuration) or --data-dir (its data directory)")
 	}
 
 	o := recovery.RecoverOptions{OnFatal: func(err error) {
@@ -248,7 +252,7 @@ func recoverCluster(ctx context.Context, a *cli.App, folder survivorFolder, dry 
 	}
 
 	cli.SetUmask()
-	progress := a.StartProgress("reading the data folder")
+	progress := a.StartProgress("reading the data directory")
 	survivor, err := recovery.OpenSurvivor(ctx, folder.dir, folder.keys, func(st storage.SegmentStatus) {
 		progress.Infof("read: %s %s %s", st.Name, st.State, st.Error)
 	})
@@ -312,8 +316,8 @@ func adviseAfterRecovery(a *cli.App, j *SurvivorJSON) {
 	if j.Standby {
 		start = "If it was running, it starts again now; otherwise start it."
 	}
-	a.Infof("Node %[1]s is now the only member of the new cluster %[2]s. %[4]s Then add the other nodes: "+
-		"waxwing cluster join ID@HOST:PORT. Never start %[3]s again on their old data: empty their data folders.",
+	a.Infof("Node %[1]s is now the only member of the new cluster %[2]s. %[4]s Then add the other nodes: waxwing "+
+		"cluster join ID@HOST:PORT. Never start %[3]s again on their old data: empty their data directories.",
 		j.Node, j.Recovered.Cluster, orNobody(j.Removed), start)
 }
 
@@ -337,10 +341,11 @@ func advise(a *cli.App, report *recovery.SurvivorReport) {
 			report.Node,
 			report.Cluster)
 	case recovery.LogShortened:
-		a.Infof("Node %s is a single node, and the end of its raft log is, or may be, lost. A backup may contain more. "+
+		a.Infof("Node %s is a single node, and the end of its Raft log is, or may be, lost. A backup may contain more. "+
 			"Otherwise the node can continue without the missing part, as a new cluster.", report.Node)
 	case recovery.RecoveryUnfinished:
-		a.Infof("An earlier recovery of this folder, to cluster %s with node %s, was interrupted. This command continues it.",
+		a.Infof("An earlier recovery of this directory, to cluster %s with node %s, was interrupted. This command "+
+			"continues it.",
 			report.Cluster, report.Node)
 	default:
 		a.Infof("Everything above is kept, whether or not it was acknowledged. Anything newer that only the other nodes "+

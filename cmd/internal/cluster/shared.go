@@ -120,7 +120,7 @@ func (s *sharedSettings) advice() (lines []string) {
 
 	archive := s.Text("archive.url")
 	if folder, ok := strings.CutPrefix(archive, "file://"); ok {
-		add("mount the archive's folder %s on the new host", folder)
+		add("mount the archive directory %s on the new host", folder)
 	} else if archive != "" {
 		add("bring the secret credentials for %s to the new host, unless its IAM role gives access", archive)
 	}

@@ -19,36 +19,42 @@ func newClusterStatus(a *cli.App) *cobra.Command {
 	var check, okToStop bool
 	c := &cobra.Command{
 		Use:   "status",
-		Short: "Show whether all is well, and the state of each node",
-		Long: `Show whether all is well, and the state of each node. The connected node asks the others, for at most
-2 s. The first line begins with "ok" or "NOT OK". Each problem follows the table: no leader, a node
-that is unreachable, stuck, catching up or not ready, a wrong clock, a full disk, trouble with a
-certificate, a key or a link, a fence, and a failing archive or tier.
+		Short: "Show cluster health and the state of each node",
+		Long: `Show cluster health and the state of each node. The connected node queries the other nodes, and
+waits up to 2 s for their responses. The first line begins with "ok" or "NOT OK".
 
-LAG is the number of raft entries that a node is behind the leader, and BEHIND_MS the time from the
-last entry that it has applied to the newest one. CLOCK_MS is how far its clock is ahead of log time,
-the time on which a majority of the nodes agrees.
+Problems are listed below the table. They include a missing leader; a node that is unreachable,
+stuck, catching up or not ready; clock skew; a full disk; a certificate, key or peer link error; a
+fence; and archive or tiered storage failures.
 
-ZONE is a node's setting node.zone. If the voters are in several zones, a warning names any zone
-without which they have no majority. Other warnings name groups that a limit holds back, limits of
-which 80 % are used, revocation lists that nodes cannot get, voters that differ in their ports or
-their current encryption key, and an upgrade that is not finalized. Warnings do not change the exit
-code.
+Warnings do not affect the exit code. They report:
+  - a zone whose loss would leave the voters without a majority, if they span several zones
+  - groups that are throttled by a limit, and limits that are at least 80% used
+  - revocation lists that nodes cannot fetch
+  - voters that differ in their ports or their current encryption key
+  - an upgrade that has not been finalized
 
---wide has more columns, and sends the verdict and the problems to standard error.
-TO_FETCH is the size of the segments that a node must fetch to catch up.
-CLUSTER_VERSION decides which formats it writes; see 'waxwing cluster finalize-upgrade --help'.
+Columns:
+  LAG               number of Raft entries by which the node trails the leader
+  BEHIND_MS         time between the node's last applied entry and the newest entry
+  CLOCK_MS          how far the node's clock is ahead of log time, on which a majority agrees
+  ZONE              the node's node.zone setting
+  TO_FETCH          size of the segments that the node must fetch to catch up
+  CLUSTER_VERSION   determines the formats that the node writes; see 'cluster finalize-upgrade'
 
-With an archive, a last line on standard error says up to which entry it can restore, how long
-ago that was current, and whether it has a gap or fails. With tiered topics, the lines before it say
-how much of them is in the bucket, on a disk, and due to move, and why the tier fails on any node.
+--wide shows all columns, and writes the verdict and the problems to standard error.
 
-Exit code 7 means that the connected node knows no leader. The table is printed nevertheless. With
---check, any other problem gives exit code 1.
+If an archive is configured, the last line on standard error shows the latest restorable entry, how
+far behind the archive is, and any gap or failure. If there are tiered topics, the preceding lines
+show how much data is in the bucket, on disk and due to be moved, and any tiered storage errors on
+each node.
 
---ok-to-stop answers only whether you may stop a node now. It exits with code 1 unless the cluster
-could lose any one voter and go on at once. That takes at least three voters. A voter counts if it is
-ready, has room on its disk, and catches up with the leader within 2 s.`,
+The exit code is 7 if the connected node knows of no leader; the table is still printed. With
+--check, any other problem results in exit code 1.
+
+--ok-to-stop reports only whether it is safe to stop a node now. The exit code is 1 unless the
+cluster could lose any one voter and continue immediately, which requires at least three voters. A
+voter counts if it is ready, has free disk space, and catches up with the leader within 2 s.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			var problems []string
@@ -73,7 +79,7 @@ ready, has room on its disk, and catches up with the leader within 2 s.`,
 		},
 	}
 
-	c.Flags().BoolVar(&check, "check", false, "exit with code 1 unless all is well")
+	c.Flags().BoolVar(&check, "check", false, "exit with code 1 unless the cluster is healthy")
 	c.Flags().BoolVar(&okToStop, "ok-to-stop", false, "exit with code 1 unless any one node can be stopped now")
 	return c
 }

@@ -56,7 +56,7 @@ func TestStatusBeginsWithAVerdictAndFits(t *testing.T) {
 		{"", func() { m.Voter, m.IssuingCA, info.Members[2].NeedsIssuer = true, "ca", true }},
 		{"is fenced", func() { info.ReplacedBy = "B" }},
 		{"not confirmed", func() { info.Unfenced = []string{"A"} }},
-		{"tier fails", func() { m.Tier = &protocol.TierStatus{Error: "denied"} }},
+		{"tiered storage is failing", func() { m.Tier = &protocol.TierStatus{Error: "denied"} }},
 		{"archiving failed", func() { m.Archive = &protocol.ArchiveStatus{Error: "denied"} }},
 		{"archive lacks", func() { m.Archive = &protocol.ArchiveStatus{Restorable: 1, AgeMs: 3_600_000} }},
 	} {

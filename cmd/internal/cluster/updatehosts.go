@@ -24,18 +24,18 @@ import (
 func newClusterUpdateHosts(a *cli.App) *cobra.Command {
 	var pki string
 	c := &cobra.Command{Use: "update-hosts DIR [HOST...]",
-		Short: "Write the files that each host needs after 'pki rotate' has replaced the CA",
-		Long: `Write the files that each host needs after 'waxwing pki rotate' into the new folder DIR/update. Copy
-the content of DIR/update/HOST to /etc/waxwing/tls on that host, and reload its node. Then delete
-DIR/update. docs/runbooks/change-root.md has all steps.
+		Short: "Generate the files that each host needs after 'pki rotate'",
+		Long: `Write the files that each host needs after 'waxwing pki rotate' to the new directory DIR/update.
+Copy the contents of DIR/update/HOST to /etc/waxwing/tls on that host, and reload the node. Then
+delete DIR/update. For the full procedure, see docs/runbooks/change-root.md.
 
-Each host gets the CA's roots.crt in place of its own. If the nodes also trust other CAs, append
-their roots to that file first. A node that issues gets the issuing key, with a new passphrase. A
-standby never gets it.
+The CA's roots.crt replaces the one on each host. If the nodes also trust other CAs, append their
+root certificates to that file first. Issuing nodes receive the issuing key with a new passphrase.
+Standbys never receive the issuing key.
 
-The command asks the cluster for its members, with the permission "observe". After 'pki rotate
---stolen' you must name the hosts, because the thief may have added members. The nodes that do not
-issue then get a new certificate, too.`,
+The command queries the cluster's membership, which requires the 'observe' permission. After 'pki
+rotate --stolen', you must list the hosts explicitly, because the attacker may have added members.
+In that case, non-issuing nodes also receive a new certificate.`,
 		Args: cli.Args(cobra.MinimumNArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			dir := filepath.Clean(args[0])
@@ -52,7 +52,7 @@ issue then get a new certificate, too.`,
 func updateHosts(ctx context.Context, a *cli.App, dir, pki string, hosts []string) error {
 	settings, err := loadSettings(dir)
 	if err != nil {
-		return cli.UsageError("%w; DIR must be the folder of 'waxwing cluster init'", err)
+		return cli.UsageError("%w; DIR must be the directory created by 'waxwing cluster init'", err)
 	}
 
 	authority, err := openCA(a, pki)
@@ -60,8 +60,8 @@ func updateHosts(ctx context.Context, a *cli.App, dir, pki string, hosts []strin
 		return err
 	}
 	if !authority.Stolen().IsZero() && len(hosts) == 0 {
-		return cli.UsageError("a key was stolen, and the thief may have added members; "+
-			"name your hosts after %s on the command line", dir)
+		return cli.UsageError("a key was compromised, and the attacker may have added members; list your hosts as "+
+			"arguments after %s", dir)
 	}
 
 	info, err := askCluster(ctx, a, authority,
@@ -94,8 +94,8 @@ func updateHosts(ctx context.Context, a *cli.App, dir, pki string, hosts []strin
 
 	for _, m := range members {
 		if m.Role == admin.MemberStandby && m.IssuingCA != "" {
-			a.Infof("warning: the standby %s issues from the old CA, and gets no new key; give it the folder of: waxwing "+
-				"cluster add-host %s %s", m.ID, dir, memberHost(&m))
+			a.Infof("warning: the standby %s issues from the old CA, and receives no new key; replace its files with the "+
+				"output of: waxwing cluster add-host %s %s", m.ID, dir, memberHost(&m))
 		}
 	}
 	return printFolders(a, written...)
@@ -160,7 +160,8 @@ func (s *hostSettings) writeUpdate(dir string, authority *ca.Authority, pki stri
 func openCA(a *cli.App, pki string) (*ca.Authority, error) {
 	_, err := os.Stat(filepath.Join(pki, ca.MetaFile))
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, cli.UsageError("%s has no CA; bring back the folder that you took offline, or name it with --pki", pki)
+		return nil, cli.UsageError("%s has no CA; restore the CA directory that you took offline, or specify it with --pki",
+			pki)
 	}
 	if err := a.CheckKeyModes(filepath.Join(pki, ca.KeyFile)); err != nil {
 		return nil, err
@@ -210,23 +211,24 @@ func checkCAFits(authority *ca.Authority, members []admin.MemberInfo) error {
 	}
 
 	if !slices.ContainsFunc(members, func(m admin.MemberInfo) bool { return slices.Contains(known, m.CertIssuer) }) {
-		return fmt.Errorf("no node has a certificate of this CA (%s); use the latest copy of its folder, and the admin "+
-			"of the same cluster; if the nodes' CA is lost, use 'waxwing pki export'", known[0])
+		return fmt.Errorf("no node has a certificate from this CA (%s); use the latest copy of the CA directory, and the "+
+			"admin of the same cluster; if the nodes' CA is lost, use 'waxwing pki export'", known[0])
 	}
 
 	for _, m := range members {
 		// A member that a thief has added must not hold up the replacement of the stolen key.
 		movedOn := m.IssuingCA != "" && m.IssuingCA == m.CertIssuer && !slices.Contains(known, m.IssuingCA)
 		if movedOn && authority.Stolen().IsZero() {
-			return fmt.Errorf("node %s issues from %s, which this folder of the CA does not know; the folder is outdated, "+
-				"so use its latest copy", m.ID, m.IssuingCA)
+			return fmt.Errorf("node %s issues from %s, which is not in this CA directory; the directory is outdated, so use "+
+				"its latest copy", m.ID, m.IssuingCA)
 		}
 	}
 
 	begins := authority.Issuer().NotBefore
 	if !slices.ContainsFunc(members, func(m admin.MemberInfo) bool { return m.ClockMs >= begins.UnixMilli() }) {
-		return fmt.Errorf("the issuing CA begins at %s, which no node's clock has reached, so nothing would be renewed; "+
-			"wait until then, or correct the wrong clock and run 'waxwing pki rotate' on an earlier copy of the CA's folder",
+		return fmt.Errorf("the issuing CA is not valid until %s, which no node's clock has reached, so nothing would be "+
+			"renewed; wait until then, or correct the wrong clock and run 'waxwing pki rotate' on an earlier copy of "+
+			"the CA directory",
 			cli.FormatTime(begins))
 	}
 	return nil

@@ -18,14 +18,15 @@ import (
 func newClusterFinalize(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "finalize-upgrade VERSION",
-		Short: "Switch to the data formats of a new release, once every node runs it; this cannot be undone",
-		Long: `Raise the cluster version to VERSION. Until then a new program writes the formats of the old one, so
-that every node can go back. Afterwards all nodes write the new formats, and the old program refuses
-their data folders and new backups. This cannot be undone, so save a backup first.
+		Short: "Switch to a new release's data formats after all nodes are upgraded (irreversible)",
+		Long: `Raise the cluster version to VERSION. Until the upgrade is finalized, a new release writes the data
+formats of the previous release, so that any node can be rolled back. Afterward, all nodes write the
+new formats, and the previous release rejects their data directories and new backups. This cannot be
+undone, so take a backup first.
 
-CLUSTER_VERSION in 'waxwing cluster status --wide' shows the current version, and the one that each
-node is ready for. The command fails unless every member answers and is ready; only a standby may be
-unreachable. It can be repeated.`,
+The CLUSTER_VERSION column of 'waxwing cluster status --wide' shows the current version and the
+version that each node is ready for. The command fails unless every member responds and is ready;
+only standbys may be unreachable. The command is idempotent.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			version, err := strconv.ParseUint(args[0], 10, 8)

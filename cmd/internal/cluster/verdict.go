@@ -72,13 +72,13 @@ func clusterProblems(info *admin.ClusterInfo) []string {
 	problems = append(problems, slices.Concat(keyProblems(info.Members), fenceProblems(info))...)
 
 	if lacksIssuer(info.Members) {
-		problems = append(problems, "no voter issues certificates, so clients cannot enrol or renew here; add a voter "+
-			"as docs/runbooks/nodes.md says")
+		problems = append(problems, "no voter issues certificates, so clients cannot enroll or renew here; add a voter as "+
+			"described in docs/runbooks/nodes.md")
 	}
 
 	if tier := info.Tier(); tier != nil {
 		for _, problem := range tier.Errors {
-			problems = append(problems, "the tier fails on "+problem)
+			problems = append(problems, "tiered storage is failing on "+problem)
 		}
 	}
 

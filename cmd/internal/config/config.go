@@ -14,8 +14,13 @@ import (
 	"github.com/waxwing-mq/waxwing/storage"
 )
 
-// Config is the configuration of a broker. The table settings has the key, the description and the default of each
-// field. The file, the environment, the flags, `config show` and `config init` all use that table.
+// Config is a broker's configuration. It is read from a YAML file, in which the key `log.level` is written as
+// `log: {level: debug}`. An environment variable overrides the file, and a flag (`--log-level`) overrides both. In
+// variables and flags, commas separate list items. Durations and sizes take units, as in `7d` and `512MiB`.
+//
+// An unknown variable in a known section, such as `WAXWING_TLS_CERTS`, is an error, unless Kubernetes generated it for
+// a service. Changing a key requires a restart unless SIGHUP reloads it. Changes to the contents of certificate and key
+// files are detected without a signal.
 type Config struct {
 	NodeID           string
 	DataDir          string
@@ -108,9 +113,16 @@ func Duration(text string) time.Duration {
 	return d
 }
 
-// Keys that are lists of mappings.
+// Keys that only the file can set. Their comments appear in docs/reference/configuration.md.
 const (
-	rulesKey   = "identity.rules"
+	// The format version of the file. The default is 1.
+	versionKey = "version"
+
+	// Rules that derive identities for certificates without a SPIFFE ID.
+	rulesKey = "identity.rules"
+
+	// A list of `{spki: HASH, identities: [PATTERN]}`. If it is set, the broker accepts certificates only from these CAs,
+	// and from each CA only for matching identities. `waxwing cert inspect` shows the hash. SIGHUP reloads it.
 	issuersKey = "identity.issuers"
 )
 

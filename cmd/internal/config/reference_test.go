@@ -3,42 +3,46 @@ package config
 import (
 	"flag"
 	"fmt"
-	"os"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/waxwing-mq/waxwing/test/harness/golden"
 )
 
-var update = flag.Bool("update", false, "rewrite the tables of docs/reference/configuration.md")
+var update = flag.Bool("update", false, "rewrite docs/reference/configuration.md")
 
-// TestReferenceIsCurrent compares the page of configuration keys, below its marker, with the table of settings.
+// TestReferenceIsCurrent generates the configuration reference from the table of settings and the comments in
+// config.go.
 func TestReferenceIsCurrent(t *testing.T) {
-	const (
-		page    = "../../../docs/reference/configuration.md"
-		command = "go test ./cmd/internal/config -update"
-		marker  = "<!-- The rest is generated: " + command + " -->\n"
-	)
-
-	text, err := os.ReadFile(page)
-	introduction, got, found := strings.Cut(string(text), marker)
-	if !found {
-		t.Fatalf("%s lacks the line %q (%v)", page, marker, err)
+	source, err := parser.ParseFile(token.NewFileSet(), "config.go", nil, parser.ParseComments)
+	if err != nil {
+		t.Fatal(err)
 	}
 
-	want := referenceTables()
-	if *update {
-		if err := os.WriteFile(page, []byte(introduction+marker+want), 0o600); err != nil {
-			t.Fatal(err)
-		}
-	} else if got != want {
-		t.Errorf("%s is out of date; run: %s", page, command)
-	}
-
-	for _, key := range append([]string{versionKey, rulesKey, issuersKey}, reloadable...) {
-		if !strings.Contains(introduction, "`"+key+"`") {
-			t.Errorf("the introduction of %s does not name %s", page, key)
+	introduction := ""
+	fileOnly := "\n## File-only keys\n\n| Key | Description |\n|---|---|\n"
+	for node := range ast.Preorder(source) {
+		switch node := node.(type) {
+		case *ast.GenDecl:
+			if rest, ok := strings.CutPrefix(node.Doc.Text(), "Config is "); ok {
+				introduction = "This page describes " + rest
+			}
+		case *ast.ValueSpec:
+			if strings.HasSuffix(node.Names[0].Name, "Key") {
+				key := strings.Trim(node.Values[0].(*ast.BasicLit).Value, `"`)
+				fileOnly += fmt.Sprintf("| `%s` | %s |\n", key, strings.Join(strings.Fields(node.Doc.Text()), " "))
+			}
 		}
 	}
+
+	page := golden.Page{Path: "docs/reference/configuration.md", Title: "Broker configuration",
+		Command: "go test ./cmd/internal/config -run TestReference -update"}
+	page.Check(t, introduction+referenceTables()+fileOnly, *update)
 }
 
 func referenceTables() string {
@@ -55,7 +59,7 @@ func referenceTables() string {
 	var b strings.Builder
 	for _, s := range c.settings() {
 		if heading := headingBefore[s.key]; heading != "" {
-			fmt.Fprintf(&b, "\n## %s\n\n| key, variable | type | default | meaning |\n|---|---|---|---|\n", heading)
+			fmt.Fprintf(&b, "\n## %s\n\n| Key | Type | Default | Description |\n|---|---|---|---|\n", heading)
 		}
 
 		kind, value := typeAndDefault(&s)
@@ -64,7 +68,12 @@ func referenceTables() string {
 		} else if value != "" {
 			value = "`" + value + "`"
 		}
-		fmt.Fprintf(&b, "| `%s`<br>`%s` | %s | %s | %s |\n", s.key, Env(s.key), kind, value, s.doc)
+
+		description := s.doc
+		if slices.Contains(reloadable, s.key) {
+			description += " SIGHUP reloads it."
+		}
+		fmt.Fprintf(&b, "| `%s` | %s | %s | %s Variable: `%s`. |\n", s.key, kind, value, description, Env(s.key))
 	}
 	return b.String()
 }

@@ -9,9 +9,6 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 )
 
-// versionKey names the format of a configuration file. A file without it has version 1.
-const versionKey = "version"
-
 // readVersion checks the version of the file's format. It runs first, because the keys of a newer file would otherwise
 // be reported as mistakes.
 func (r *configReader) readVersion(root *yaml.Node) error {

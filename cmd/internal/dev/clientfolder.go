@@ -49,7 +49,7 @@ func (c *clientFolder) claim() error {
 	names := append(slices.Sorted(maps.Keys(files)), marker)
 	for _, name := range names {
 		if _, err := os.Lstat(filepath.Join(c.dir, name)); err == nil {
-			return cli.UsageError("%s has a file %s that dev did not write; mount an empty folder there", c.dir, name)
+			return cli.UsageError("%s has a file %s that dev did not write; mount an empty directory there", c.dir, name)
 		}
 	}
 
@@ -67,7 +67,7 @@ func (c *clientFolder) lock() (*os.File, error) {
 
 	// Other errors mean that the file system has no locks.
 	if errors.Is(filelock.Try(file, filelock.Exclusive), filelock.ErrLocked) {
-		taken := cli.UsageError("another broker uses the folder at %s; stop it, or mount another folder", c.dir)
+		taken := cli.UsageError("another broker uses the directory at %s; stop it, or mount another directory", c.dir)
 		return nil, errors.Join(taken, file.Close())
 	}
 	return file, nil

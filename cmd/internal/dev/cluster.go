@@ -55,7 +55,7 @@ func runCluster(ctx context.Context, a *cli.App, o options, files *Files) error 
 	_, port, _ := net.SplitHostPort(o.listen) // checkLoopback has parsed it.
 	if o.listenGiven && port != "0" && !strings.HasSuffix(first, ":"+port) {
 		return cli.UsageError("--listen %s: the nodes in %s keep their addresses, from %s on; for another port, choose "+
-			"another folder with --dir", o.listen, o.dir, first)
+			"another directory with --dir", o.listen, o.dir, first)
 	}
 
 	running := make([]*launch.Process, 0, o.nodes)
@@ -171,7 +171,7 @@ func loadNodes(dir, listen string, count int, ports *launch.Ports) (*nodeList, e
 			return nil, fmt.Errorf("%s: %w", name, err)
 		}
 		if len(nodes.Nodes) != count {
-			return nil, cli.UsageError("%s holds %d nodes, not %d; use another folder", dir, len(nodes.Nodes), count)
+			return nil, cli.UsageError("%s holds %d nodes, not %d; use another directory", dir, len(nodes.Nodes), count)
 		}
 		return nodes, nil
 	case !errors.Is(err, os.ErrNotExist):
@@ -180,7 +180,7 @@ func loadNodes(dir, listen string, count int, ports *launch.Ports) (*nodeList, e
 
 	// A single broker writes no list of nodes, but its data folder shows that dir is taken.
 	if _, err := os.Stat(filepath.Join(dir, dataDir)); err == nil {
-		return nil, cli.UsageError("%s holds one node, not %d; use another folder", dir, count)
+		return nil, cli.UsageError("%s holds one node, not %d; use another directory", dir, count)
 	}
 	if nodes.Nodes, err = ReservePorts(listen, count, ports); err != nil {
 		return nil, err

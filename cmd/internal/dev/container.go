@@ -89,7 +89,7 @@ func runContainer(ctx context.Context, a *cli.App, o options) error {
 }
 
 const containerIntroduction = `This broker is for development, NOT FOR PRODUCTION.
-The owner of the folder at /pki can read its key, and may do everything.
+The owner of the directory at /pki can read its key, and may do everything.
 
         from the host         from other containers
 native  the port for 7420     %[2]s:7420
@@ -97,8 +97,8 @@ HTTPS   the port for 7422     %[2]s:7422
 Kafka   %-21[1]s %[2]s:9094
 
 If you published 9093 as another port, add: --advertise-kafka 127.0.0.1:PORT
-The folder has me.crt, me.key, roots.crt, kafka.properties (Java) and kcat.conf.
-For the command line and the libraries, set WAXWING_CONFIG_DIR to the folder.
+The directory contains me.crt, me.key, roots.crt, kafka.properties (Java) and kcat.conf.
+For the CLI and the libraries, set WAXWING_CONFIG_DIR to the directory.
 `
 
 // configureContainer returns the broker's configuration, and saves it for the image's health check.
@@ -152,12 +152,13 @@ func containerName() (string, error) {
 func checkMounts() error {
 	for _, dir := range []string{dataMount, clientMount} {
 		if _, err := os.Stat(dir); err != nil {
-			return cli.UsageError("--container is for Waxwing's image: %w; see docs/guides/container.md", err)
+			return cli.UsageError("--container is for Waxwing's image: %w; see docs/guides/docker.md", err)
 		}
 	}
 
 	if cli.SameFile(dataMount, clientMount) {
-		return cli.UsageError("%s and %s are the same folder, so clients would get the keys of the CA; mount two folders",
+		return cli.UsageError("%s and %s are the same directory, which would expose the CA's keys to clients; mount two "+
+			"separate directories",
 			dataMount, clientMount)
 	}
 	return nil

@@ -21,9 +21,10 @@ func NewDemoCommand(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "demo",
 		Short: "Show the main features, step by step, on a real broker",
-		Long: `Show the main features in a temporary folder: create a CA and certificates, start a broker, publish
-and read records, refuse clients without permissions, resume a TLS session, kill the broker, and
-check that no acknowledged record is lost. The exit code is 0 only if every step succeeds.`,
+		Long: `Demonstrate the main features in a temporary directory. The demo creates a CA and certificates,
+starts a broker, publishes and reads records, shows that unauthorized clients are rejected, resumes
+a TLS session, kills the broker, and verifies that no acknowledged record was lost. The exit code is
+0 only if every step succeeds.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error { return RunDemo(c.Context(), a, nil) },
 	}

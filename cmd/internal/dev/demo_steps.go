@@ -83,7 +83,7 @@ var Steps = []demoStep{
 	{"certificates", "Certificates give everyone an identity", (*Demo).makeCertificates},
 	{"start", "A broker starts in its own process", (*Demo).startBroker},
 	{"handshake", "The TLS handshake, message by message", (*Demo).traceHandshake},
-	{"publish", "The orders service publishes 10,000 records over mutual TLS", (*Demo).publishOrders},
+	{"publish", "The orders service publishes 10,000 records over mutual TLS (mTLS)", (*Demo).publishOrders},
 	{"read", "The billing service reads them back", (*Demo).readOrders},
 	{"intruder", "An intruder with a certificate of the same CA, but without permissions", (*Demo).refuseIntruder},
 	{"stranger", "A stranger with a certificate of another CA", (*Demo).refuseStranger},

@@ -60,28 +60,31 @@ func NewCommand(a *cli.App) *cobra.Command {
 	var o options
 	c := &cobra.Command{
 		Use:   "dev",
-		Short: "Run a broker for development, with its own certificates and a policy that allows everything",
-		Long: `Run a broker for development on this machine. It creates a CA and certificates, and allows
-everything to all clients of that CA. Topics are created by the first publish. The command selects a context
-named "dev", so that other commands need no flags.
+		Short: "Run a development broker with generated certificates and an allow-all policy",
+		Long: `Run a development broker on this machine. The command creates a CA and certificates, and grants all
+permissions to every client of that CA. Topics are created on first publish. A context named "dev"
+is saved and selected, so other commands need no connection flags.
 
-The broker listens on localhost:7420 and keeps everything in the folder .waxwing-dev. Programs connect
-with me.crt, me.key and roots.crt in .waxwing-dev/pki. Delete the folder to start afresh.
-HTTPS is on port 7422; 'waxwing ui' opens the web page. Kafka clients use port 9093, or another
-one if that is taken or --listen has another port; the kcat commands that are printed show it.
+The broker listens on localhost:7420 and stores all its state in the directory .waxwing-dev.
+Applications connect with me.crt, me.key and roots.crt from .waxwing-dev/pki. Delete the directory
+to start over. HTTPS is served on port 7422, and 'waxwing ui' opens the web UI. Kafka clients use
+port 9093, unless that port is in use or --listen specifies a different port; the kcat commands
+printed at startup show the actual port.
 
-With --nodes 3, three brokers run as a cluster on ports 7420, 7430 and 7440, each in its own process,
-in the folder .waxwing-dev-3. You can kill one of them, and the others continue. dev then prints
-the command that starts it again.
+With --nodes 3, three broker processes run as a cluster on ports 7420, 7430 and 7440, using the
+directory .waxwing-dev-3. If you kill one of them, the others keep running, and dev prints the
+command to restart it.
 
-With --archive, the brokers keep an archive of the last hour in the folder's "bucket", so that topics can be
-tiered. The folder remembers this. Snapshots are then encrypted for its archive.key.
+With --archive, the brokers keep a one-hour archive in the "bucket" subdirectory, which enables
+tiered topics. The option persists for that directory. Snapshots are then encrypted for its
+archive.key.
 
-With --container, in Waxwing's image, one broker listens on all addresses, and puts a client's certificate
-into the folder that is mounted at /pki. See docs/guides/container.md.
+With --container, in the Waxwing container image, a single broker listens on all addresses and
+writes a client certificate to the directory mounted at /pki. See docs/guides/docker.md.
 
-For the tests of a program, use -o json --no-context --listen 127.0.0.1:0 and a temporary --dir. Once the
-brokers serve, one line of JSON has their addresses and the files of the client.`,
+For application tests, use -o json --no-context --listen 127.0.0.1:0 and a temporary --dir. When the
+brokers are ready, the command prints one line of JSON with their addresses and the paths of the
+client's files.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := checkFlags(c, o); err != nil {
@@ -98,14 +101,14 @@ brokers serve, one line of JSON has their addresses and the files of the client.
 	}
 
 	c.Flags().StringVar(&o.dir, "dir", "",
-		"folder for data and certificates (default .waxwing-dev, or .waxwing-dev-NODES)")
+		"directory for data and certificates (default .waxwing-dev, or .waxwing-dev-NODES)")
 	c.Flags().StringVar(&o.listen, "listen", "127.0.0.1:"+cli.ClientPort,
-		"HOST:PORT for clients; it must be a loopback address, and port 0 chooses a free one")
+		"client listener as HOST:PORT; must be a loopback address; port 0 selects a free port")
 	c.Flags().IntVar(&o.nodes, "nodes", 1, "number of brokers: 1, 3 or 5")
 	c.Flags().BoolVar(&o.noContext, "no-context", false,
 		"do not save this broker as the default for other commands (the context 'dev')")
 	c.Flags().BoolVar(&o.archive, "archive", false,
-		"keep a continuous backup in a folder; 'topic create --tiered' needs it")
+		"keep a continuous backup in a local directory; required for 'topic create --tiered'")
 	c.Flags().BoolVar(&o.container, "container", false,
 		"when run in a container: accept clients from the host and other containers")
 	c.Flags().StringVar(&o.advertiseKafka, "advertise-kafka", defaultHostKafka,
@@ -208,7 +211,7 @@ func folder(dir string, nodes int) (string, error) {
 		dir += "-" + strconv.Itoa(nodes)
 	}
 	if err := safefile.MkdirPrivate(dir); err != nil {
-		return "", fmt.Errorf("%w; choose another folder with --dir, or in Waxwing's image add --container", err)
+		return "", fmt.Errorf("%w; choose another directory with --dir, or in Waxwing's image add --container", err)
 	}
 	return filepath.Abs(dir)
 }
@@ -238,7 +241,8 @@ func serveDev(ctx context.Context, a *cli.App, o options, files *Files) error {
 			"Broker on "+n.ClientAddr()+". ^C stops it.")
 	})
 	if errors.Is(err, storage.ErrDiskTooSmall) {
-		err = fmt.Errorf("%w; but 'waxwing dev' cannot change these settings, so choose a folder on a larger disk with --dir",
+		err = fmt.Errorf("%w; but 'waxwing dev' cannot change these settings, so choose a directory on a larger "+
+			"disk with --dir",
 			err)
 	}
 	return explainPort(err)
@@ -371,7 +375,7 @@ func Prepare(dir string, names []string, hosts ...string) (*Files, error) {
 		return nil, err
 	}
 	if authority.TrustDomain != TrustDomain {
-		return nil, cli.UsageError("%s has the CA of another trust domain, %s; choose another folder with --dir",
+		return nil, cli.UsageError("%s has the CA of another trust domain, %s; choose another directory with --dir",
 			pki, authority.TrustDomain)
 	}
 

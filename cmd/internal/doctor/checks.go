@@ -174,7 +174,7 @@ func (e *examination) handshake(ctx context.Context) (string, *problem) {
 		return "", &problem{"the server closed the connection without a response",
 			"check the port; if it is right, the broker's log has the reason"}
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
-		return "", &problem{"the server accepts connections, but does not answer",
+		return "", &problem{"the server accepts connections, but does not respond",
 			"check the port; if it is right, restart the broker"}
 	}
 
@@ -251,7 +251,7 @@ func (e *examination) rights(ctx context.Context) (string, *problem) {
 
 	finding := fmt.Sprintf("%s has %s", who.Principal, cli.Plural(allowed, "permission"))
 	if len(who.Require) > 0 {
-		finding += fmt.Sprintf(" and fulfils the requirements %v", who.Require)
+		finding += fmt.Sprintf(" and meets the requirements %v", who.Require)
 	}
 	return finding, nil
 }

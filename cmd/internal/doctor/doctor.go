@@ -79,12 +79,14 @@ func NewCommand(a *cli.App) *cobra.Command {
 	e := &examination{a: a}
 	c := &cobra.Command{
 		Use:   "doctor",
-		Short: "Find out why a connection to a broker fails, and what to do",
-		Long: `Check a connection step by step: settings, certificate, address, network, TLS, the broker's response,
-and permissions. It checks every server of the settings, and every address of a name that has
-several. For each, it stops at the first step that fails and prints what to do next. Like every other
-command, it uses the current context. With the permission 'observe' it also checks that every node
-can use the bucket of tiered topics, and with --kafka that every voter has a Kafka port.`,
+		Short: "Diagnose why a connection to a broker fails",
+		Long: `Check a connection step by step: settings, certificate, address, network, TLS, broker response and
+permissions. The command checks every configured server, and every address that a host name resolves
+to. For each address, it stops at the first failed step and suggests a remedy. Like other commands,
+it uses the current context.
+
+With the 'observe' permission, the command also checks that every node can access the tiered storage
+bucket and, with --kafka, that every voter has a Kafka listener.`,
 		Example: `  waxwing doctor
   waxwing doctor --publish orders.eu
   waxwing doctor --kafka localhost:9093`,
@@ -108,7 +110,7 @@ can use the bucket of tiered topics, and with --kafka that every voter has a Kaf
 	c.Flags().StringVar(&e.publish, "publish", "", "also check the permission to publish to this `topic`")
 	c.Flags().StringVar(&e.subscribe, "subscribe", "", "also check the permission to subscribe to this `topic`")
 	c.Flags().StringVar(&e.kafka, "kafka", "",
-		"also check the Kafka port at `HOST:PORT`, and show why Kafka clients with your identity were refused")
+		"also check the Kafka listener at `HOST:PORT`, and show why Kafka clients with your identity were rejected")
 	return c
 }
 

@@ -13,13 +13,16 @@ import (
 
 func newGroupAlter(a *cli.App) *cobra.Command {
 	var s cli.Settings[client.GroupSpec]
-	c := &cobra.Command{Use: "alter GROUP", Short: "Change settings of a group; they apply to its members at once",
-		Long: `Change settings of a group. They apply to its members at once.
+	c := &cobra.Command{Use: "alter GROUP", Short: "Change a consumer group's settings",
+		Long: `Change a consumer group's settings. Changes apply to its members immediately.
 
---topic replaces the whole list of topics, so name each one that the group should consume. The group
-keeps its positions, also in topics that it leaves. It starts at the first record of a topic that is
-new to it. A queue that it leaves keeps no jobs for it; the command says so, and asks at a terminal.
-A script needs -y if a queue would delete jobs at once.`,
+--topic replaces the entire topic list, so specify every topic that the group should consume. The
+group keeps its positions, even in topics that are removed from the list. In a newly added topic, it
+starts at the first record.
+
+A queue that is removed from the list stops retaining records for the group. The command reports
+this and, in a terminal, prompts for confirmation. Scripts must pass -y if a queue would delete
+records immediately.`,
 		Args: cli.Args(cobra.ExactArgs(1)), RunE: func(cmd *cobra.Command, args []string) error {
 			if len(s.Given) == 0 {
 				return cli.UsageError("group alter: nothing to change; see waxwing group alter --help")

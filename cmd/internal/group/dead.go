@@ -22,7 +22,7 @@ import (
 
 // NewDeadCommand returns `waxwing dlq`.
 func NewDeadCommand(a *cli.App) *cobra.Command {
-	return cli.CommandGroup("dlq", "List, replay and purge dead records: those that a consumer group has given up on",
+	return cli.CommandGroup("dlq", "List, replay and purge a consumer group's dead records (dead-letter queue)",
 		newDeadList(a), newDeadPeek(a), newDeadReplay(a), newDeadPurge(a))
 }
 
@@ -133,7 +133,7 @@ func (f *deadFilter) checkComplete(ctx context.Context, c *client.Client, group 
 
 func newDeadList(a *cli.App) *cobra.Command {
 	var f deadFilter
-	c := &cobra.Command{Use: "ls GROUP", Short: "List the records that a group has given up on (dead records)",
+	c := &cobra.Command{Use: "ls GROUP", Short: "List a group's dead records",
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			records, err := client.Collect(f.apply(c.Groups().DeadRecords(ctx, args[0])))
@@ -174,7 +174,7 @@ func newDeadList(a *cli.App) *cobra.Command {
 
 func newDeadPeek(a *cli.App) *cobra.Command {
 	var f deadFilter
-	c := &cobra.Command{Use: "peek GROUP", Short: "Print the records that a group has given up on, with their bodies",
+	c := &cobra.Command{Use: "peek GROUP", Short: "Print a group's dead records, including their bodies",
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			p := pubsub.NewPrinter(a, true)

@@ -30,40 +30,40 @@ const (
 func newDeadReplay(a *cli.App) *cobra.Command {
 	s := &deadSelection{a: a}
 	var republish bool
-	c := &cobra.Command{Use: "replay GROUP", Short: "Deliver dead records again, only to this group",
+	c := &cobra.Command{Use: "replay GROUP", Short: "Redeliver dead records to this group only",
 		Args: cli.Args(cobra.ExactArgs(1)),
-		Long: `Deliver dead records again. Only this group gets them: they are not published again. Their
-deliveries are counted from 1.
+		Long: `Redeliver dead records to this group only. The records are not published again, and their delivery
+counts restart at 1.
 
-Up to 10,000 replayed records of a partition can wait. The command goes on as workers make room, and
-gives up after 30 s without a worker. --timeout limits the whole command.
+Up to 10,000 replayed records can be pending per partition. The command continues as workers consume
+them, and fails after 30 s without a worker. --timeout applies to the whole command.
 
-It replays what it can, and then fails if you may not see all records, or if some are no longer in
-their topic. Their dead letters are kept.
+If you lack permission to see some records, or some are no longer in their topic, the command
+replays the others and then fails. The dead letters of the skipped records are kept.
 
-With --republish, each dead letter whose original is gone is published to the original topic, as your
-own record, and is then purged. Other groups and subscribers get it, too. It keeps its key, headers
-and partition, and has no time to live. You need the permissions for both steps, which are checked
-first. After a failure, run the command again within ten minutes and as the same identity, so that no
-record is published twice.`,
+With --republish, each dead letter whose original record no longer exists is published to the
+original topic under your identity, and then purged. Other groups and subscribers also receive the
+new record. It keeps its key, headers and partition, and has no TTL. You need permission both to
+publish and to purge; this is checked first. If the command fails, run it again within ten minutes
+and as the same identity, so that no record is published twice.`,
 		RunE: s.runWith(func(ctx context.Context) error { return s.replay(ctx, republish) })}
 
 	s.filter.addFlags(c)
 	c.Flags().BoolVar(&republish, "republish", false,
-		"if the original is gone, publish the dead letter as a new record for all groups, and purge it")
+		"if the original record no longer exists, publish the dead letter as a new record for all groups, and purge it")
 	return c
 }
 
 func newDeadPurge(a *cli.App) *cobra.Command {
 	s := &deadSelection{a: a}
 	c := &cobra.Command{Use: "purge GROUP",
-		Short: "Discard dead records of a group, so that they can no longer be replayed",
+		Short: "Discard a group's dead records, so that they cannot be replayed",
 		Args:  cli.Args(cobra.ExactArgs(1)),
-		Long: `Remove records from the list of dead records. They cannot be replayed afterwards.
+		Long: `Remove records from the group's list of dead records. They cannot be replayed afterward.
 
-Their dead letters are deleted only from the front of the dead-letter topic. Those behind any other
-record, such as a dead letter of another group, stay readable there, and the command says so.
-So do those that another group has still to consume.`,
+Dead letters are deleted only from the beginning of the dead-letter topic. A purged dead letter
+remains readable in that topic if any other record precedes it, such as another group's dead letter,
+or if another group has not yet consumed it. The command reports when this happens.`,
 		RunE: s.runWith(s.purge)}
 
 	s.filter.addFlags(c)

@@ -25,14 +25,15 @@ func newGroupCreate(a *cli.App) *cobra.Command {
 	var start string
 	var s cli.Settings[client.GroupSpec]
 	c := &cobra.Command{Use: "create GROUP --topic PATTERN... | create TOPIC GROUP",
-		Short: "Create a consumer group, whose members share the records of topics",
+		Short: "Create a consumer group, whose members share the records of its topics",
 		Args:  cli.Args(cobra.RangeArgs(1, 2)),
-		Long: `Create a consumer group. Repeating the command with the same settings succeeds; different settings
-fail. Topics must exist, but a pattern may match nothing yet.
+		Long: `Create a consumer group. If the group already exists, the command succeeds when the settings are
+identical and fails otherwise. Named topics must exist, but a pattern does not have to match any
+topic yet.
 
---from sets where the group starts in existing partitions: earliest (default), latest, an OFFSET (if
-there is only one partition), -1h for records of the last hour, or a time such as
-2026-11-24T10:00:00Z. Partitions that are created later are consumed from their first record.`,
+--from sets the start position in existing partitions: earliest (default), latest, an OFFSET (only
+with a single partition), a relative time such as -1h, or a timestamp such as 2026-11-24T10:00:00Z.
+Partitions that are created later are consumed from their first record.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[len(args)-1]
 			if len(args) == 2 {
@@ -71,7 +72,7 @@ there is only one partition), -1h for records of the last hour, or a time such a
 			})
 		}}
 
-	c.Flags().StringVar(&start, "from", "earliest", "where to start: earliest, latest, OFFSET, -1h or a time")
+	c.Flags().StringVar(&start, "from", "earliest", "start position: earliest, latest, OFFSET, -1h or a timestamp")
 	s.AddFlags(c, setting.Group, usage, false)
 	return c
 }
@@ -90,13 +91,13 @@ func introduceGroup(a *cli.App, info *client.GroupInfo) error {
 }
 
 func newGroupList(a *cli.App) *cobra.Command {
-	return &cobra.Command{Use: "ls", Short: "List groups with their lag, members, dead records and problems",
+	return &cobra.Command{Use: "ls", Short: "List consumer groups with their lag, members, dead records and health issues",
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			groups := []client.GroupInfo{}
 			t := &cli.Table{
 				Head: []string{"NAME", "TOPICS", "ACK WAIT", "PAUSED", "KIND", "LAG", "AGE", "MEMBERS",
-					"DEAD", "TROUBLE"},
+					"DEAD", "ISSUES"},
 				Optional: []string{"TOPICS", "KIND", "ACK WAIT"},
 			}
 			for info, err := range c.Groups().ListWithLag(ctx) {
@@ -127,7 +128,7 @@ func newGroupList(a *cli.App) *cobra.Command {
 
 func newGroupShow(a *cli.App) *cobra.Command {
 	var local bool
-	c := &cobra.Command{Use: "show GROUP", Short: "Show a group and how far it has consumed each partition",
+	c := &cobra.Command{Use: "show GROUP", Short: "Show a consumer group and its progress in each partition",
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			groups := c.Groups()

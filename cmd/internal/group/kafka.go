@@ -38,7 +38,7 @@ func showKafkaMembers(a *cli.App, info *client.GroupInfo) {
 	}
 
 	a.Infof("protocol %s, assignor %s, epoch %d, state %s", kafka.Protocol, cli.OrDash(cli.Printable(kafka.Assignor)),
-		kafka.Epoch, cmp.Or(kafka.State, "unknown, because the leader did not answer"))
+		kafka.Epoch, cmp.Or(kafka.State, "unknown, because the leader did not respond"))
 	for _, m := range info.Members.List {
 		partitions := cmp.Or(kafka.AssignedTo(m.ID), "no partition")
 		a.Infof("%s has %s (%s)", m.Identity, partitions, cli.Printable(describeKafkaMember(m)))

@@ -30,7 +30,7 @@ func showMembers(a *cli.App, info *client.GroupInfo) error {
 	a.Infof("%s", describe(info))
 	showLag(a, info)
 	if !info.Members.Known {
-		a.Infof("members are unknown, because the leader did not answer")
+		a.Infof("members are unknown, because the leader did not respond")
 	} else {
 		a.Infof("%d members hold %d records", info.Members.Count, info.Members.InFlight)
 	}
@@ -97,7 +97,7 @@ func showLag(a *cli.App, info *client.GroupInfo) {
 	lag := info.Lag
 	a.Infof("lag: %s", backlog(lag.Records, lag.Seconds))
 	for i, rank := range info.RankLags {
-		a.Infof("  rank %d, %s: %s", i+1, cmp.Or(rank.Rank, "other topics"), backlog(rank.Records, rank.Seconds))
+		a.Infof("  priority %d, %s: %s", i+1, cmp.Or(rank.Rank, "other topics"), backlog(rank.Records, rank.Seconds))
 	}
 
 	if lag.Parked > 0 {

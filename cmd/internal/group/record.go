@@ -19,22 +19,23 @@ import (
 func NewRecordCommand(a *cli.App) *cobra.Command {
 	retry := newRecordChange(a, recordAction{done: "due now", one: (*client.Groups).Retry, all: (*client.Groups).RetryAll})
 	retry.Use = "retry GROUP RECORD | retry GROUP --all"
-	retry.Short = "Deliver a record that waits for a retry now"
-	retry.Long = `End the delay of a record that has failed or was postponed. This uses up no attempt.
+	retry.Short = "Retry a record immediately, skipping its backoff delay"
+	retry.Long = `End the delay of a record that failed or was postponed. This does not count as an attempt.
 ` + recordHelp
 
 	setAside := newRecordChange(a,
 		recordAction{done: "set aside", one: (*client.Groups).SetAside, all: (*client.Groups).SetAsideAll})
 	setAside.Use = "set-aside GROUP RECORD | set-aside GROUP --all"
-	setAside.Short = "Make a waiting or retrying record dead, so that the group skips it"
-	setAside.Long = `Make a record dead in one group, unless a worker is running it. 'waxwing dlq replay' brings it back.
+	setAside.Short = "Mark a waiting or retrying record as dead, so that the group skips it"
+	setAside.Long = `Mark a record as dead in one group, unless a worker is processing it. To deliver the record again
+later, use 'waxwing dlq replay'.
 ` + recordHelp
 
-	return cli.CommandGroup("record", "Show what became of a record, retry it now, or set it aside",
+	return cli.CommandGroup("record", "Show a record's delivery status, retry it, or set it aside",
 		newRecordStatus(a), retry, setAside)
 }
 
-const recordHelp = "RECORD is TOPIC/PARTITION@OFFSET, as 'waxwing sub' and 'waxwing group show' print it."
+const recordHelp = "RECORD is TOPIC/PARTITION@OFFSET, as printed by 'waxwing sub' and 'waxwing group show'."
 
 var recordPattern = regexp.MustCompile(`^([^/]+)/(\d+)@(\d+)$`)
 
@@ -152,6 +153,6 @@ func newRecordChange(a *cli.App, action recordAction) *cobra.Command {
 			})
 		}}
 
-	c.Flags().BoolVar(&all, "all", false, "all records of the group that have failed and wait for a retry")
+	c.Flags().BoolVar(&all, "all", false, "apply to all failed records in the group that are waiting for a retry")
 	return c
 }

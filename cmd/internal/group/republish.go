@@ -179,8 +179,8 @@ func (t *republishTarget) reserve(r *client.DeadRecord) error {
 		return nil
 	}
 
-	return fmt.Errorf("partition %d of %s could exceed its %s, and delete jobs before they run; raise that limit, take "+
-		"fewer at a time with -n, or first replay without --republish and let the workers catch up",
+	return fmt.Errorf("partition %d of %s could exceed its %s, and delete records before they run; raise that limit, "+
+		"take fewer at a time with -n, or first replay without --republish and let the workers catch up",
 		partition, t.Name, limit)
 }
 
@@ -199,7 +199,7 @@ func (p *republisher) warn() error {
 	p.a.Warnf("warning: publishing %s anew; other groups and subscribers of the topic will get them, too",
 		cli.Plural(int(p.orphans), "dead letter"))
 	p.a.Warnf("warning: if this command does not finish, run it again within ten minutes and as the same identity; " +
-		"otherwise jobs may be published twice")
+		"otherwise records may be published twice")
 
 	for _, name := range slices.Sorted(maps.Keys(p.targets)) {
 		if !p.targets[name].Compact {

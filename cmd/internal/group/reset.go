@@ -17,15 +17,16 @@ func newGroupReset(a *cli.App) *cobra.Command {
 	var partition int
 	var dry bool
 	c := &cobra.Command{Use: "reset GROUP --to POSITION",
-		Short: "Move a group's offsets, to consume records again or to skip them",
+		Short: "Reset a group's offsets to replay or skip records",
 		Args:  cli.Args(cobra.ExactArgs(1)),
-		Long: `Move a group back or forward to another position. The command prints how many records will be
-delivered again or skipped, and asks for confirmation. Members need not be restarted.
-A queue deletes skipped jobs, and does not deliver those again that all groups have finished.
-A Kafka group must have no members: stop its consumers first.
+		Long: `Move a consumer group backward or forward to another position. The command prints how many records
+will be redelivered or skipped, and prompts for confirmation. Members do not need to be restarted,
+except in a Kafka group, whose consumers must be stopped first.
 
---to is earliest, latest, an OFFSET (with --topic and --partition), -1h for records of the last
-hour, or a time such as 2026-11-24T10:00:00Z.`,
+A queue deletes skipped records, and does not redeliver records that all groups have finished.
+
+--to accepts earliest, latest, an OFFSET (with --topic and --partition), a relative time such as
+-1h, or a timestamp such as 2026-11-24T10:00:00Z.`,
 		Example: `  waxwing group reset orders.billing --to -1h --dry-run
   waxwing group reset orders.billing --to 4711 --topic orders.eu --partition 0 -y`,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -54,10 +55,10 @@ hour, or a time such as 2026-11-24T10:00:00Z.`,
 		}}
 
 	p := c.Flags()
-	p.StringVar(&to, "to", "", "new position: earliest, latest, OFFSET, -1h or a time")
+	p.StringVar(&to, "to", "", "new position: earliest, latest, OFFSET, -1h or a timestamp")
 	p.StringVar(&topic, "topic", "", "only this topic (default: all topics of the group)")
 	p.IntVar(&partition, "partition", 0, "only this partition (default: all)")
-	p.BoolVar(&dry, "dry-run", false, "print the plan and change nothing")
+	p.BoolVar(&dry, "dry-run", false, "print the plan without changing anything")
 	return c
 }
 
@@ -77,7 +78,7 @@ func reset(ctx context.Context, a *cli.App, c *client.Client, name string, to cl
 	}
 
 	if len(plan.Lines) == 0 {
-		a.ShowStakes("The broker is too old to describe this reset. A queue deletes skipped jobs; see --dry-run.")
+		a.ShowStakes("The broker is too old to describe this reset. A queue deletes skipped records; see --dry-run.")
 	}
 	if err := a.Confirm("Reset group " + name + "?"); err != nil {
 		return err

@@ -33,15 +33,15 @@ func NewCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "handshake [HOST:PORT]",
 		Short: "Show a TLS handshake message by message",
-		Long: `Connect to a broker and show every message of the TLS handshake: its time, its size, its content,
-and what it proves to the other side. The command records its own connection and decrypts it.
+		Long: `Connect to a broker and show each message of the TLS handshake: its timing, size and content, and
+what it proves to the peer. The command captures and decrypts its own connection, and closes it
+after the handshake.
 
-Without HOST:PORT, it uses the current context, and the first server that it can reach. It closes the
-connection after the handshake.`,
+Without HOST:PORT, the command uses the first reachable server in the current context.`,
 		Example: `  waxwing handshake                          # with the broker of the current context
   waxwing handshake --resume                 # compare it with a resumed handshake
   waxwing handshake --public example.com:443 # with a server on the internet
-  waxwing handshake --tls12                  # mutual TLS 1.2, between two programs on this machine`,
+  waxwing handshake --tls12                  # mTLS over TLS 1.2, between two programs on this machine`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			captures, err := o.run(c.Context(), a, strings.Join(args, ""))
@@ -57,10 +57,11 @@ connection after the handshake.`,
 		}}
 
 	c.Flags().BoolVar(&o.tls12, "tls12", false,
-		"show a handshake of mutual TLS 1.2 with a local test server; brokers only support TLS 1.3")
+		"show an mTLS handshake over TLS 1.2 with a local test server; brokers support only TLS 1.3")
 	c.Flags().BoolVar(&o.resume, "resume", false, "connect twice, and compare the full handshake with the resumed one")
 	c.Flags().BoolVar(&o.public, "public", false,
-		"the server is not a broker: trust --ca or the CAs of this machine, and send only a certificate given by --cert")
+		"connect to a server that is not a broker: trust --ca or the system CAs, and present a certificate only if --cert "+
+			"is given")
 	c.Flags().StringVar(&o.pcap, "pcap", "", "save the handshake with its keys to this `file`, for Wireshark")
 	c.MarkFlagsMutuallyExclusive("tls12", "public")
 	c.MarkFlagsMutuallyExclusive("tls12", "resume")

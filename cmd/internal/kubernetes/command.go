@@ -14,7 +14,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 	var create, tolerant bool
 	var hosts, namespaces []string
 	certificates := &cobra.Command{Use: "certificates PREFIX TRUST-DOMAIN [CLIENT...]",
-		Short: "Issue the certificates of clients into Secrets, unless they are current",
+		Short: "Issue client certificates into Secrets, unless they are up to date",
 		Args:  cli.Args(cobra.MinimumNArgs(2)), RunE: func(c *cobra.Command, args []string) error {
 			kube, err := openAPI(a.Env)
 			if err != nil {
@@ -31,12 +31,13 @@ func NewCommand(a *cli.App) *cobra.Command {
 		}}
 	certificates.Flags().BoolVar(&create, "create", false, "create the CA if it is missing")
 	certificates.Flags().StringSliceVar(&hosts, "hosts", nil, "hosts that the CA must permit; a new CA permits no others")
-	certificates.Flags().StringSliceVar(&namespaces, "namespaces", nil, "namespaces that get the roots in a ConfigMap")
+	certificates.Flags().StringSliceVar(&namespaces, "namespaces", nil,
+		"namespaces that receive the root certificates in a ConfigMap")
 	certificates.Flags().BoolVar(&tolerant, "warn-of-namespaces", false,
-		"only warn if a namespace refuses the roots, so that no tenant can hold up an upgrade")
+		"only warn if the root certificates cannot be written to a namespace, so that a tenant cannot block an upgrade")
 
 	claims := &cobra.Command{Use: "delete-claims CLAIM...",
-		Short: "Delete the volumes of removed nodes; Kubernetes does that when their pods have ended",
+		Short: "Delete the volumes of removed nodes; Kubernetes completes the deletion after their pods terminate",
 		Args:  cli.Args(cobra.MinimumNArgs(1)), RunE: func(c *cobra.Command, args []string) error {
 			kube, err := openAPI(a.Env)
 			if err != nil {
@@ -53,7 +54,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 			return nil
 		}}
 
-	noClaims := &cobra.Command{Use: "no-claims CLAIM...", Short: "Fail if one of these volumes exists",
+	noClaims := &cobra.Command{Use: "no-claims CLAIM...", Short: "Fail if any of these volumes exists",
 		Args: cli.Args(cobra.MinimumNArgs(1)), RunE: func(c *cobra.Command, args []string) error {
 			kube, err := openAPI(a.Env)
 			if err != nil {
@@ -62,7 +63,7 @@ func NewCommand(a *cli.App) *cobra.Command {
 			return kube.checkNoClaims(c.Context(), args)
 		}}
 
-	c := cli.CommandGroup("kubernetes", "Commands for the jobs of the Helm chart", certificates, claims, noClaims)
+	c := cli.CommandGroup("kubernetes", "Commands used by the Helm chart's Jobs", certificates, claims, noClaims)
 	c.Hidden = true
 	return c
 }

@@ -49,7 +49,7 @@ func (s secrets) update(ctx context.Context, trustDomain string, clients []strin
 	authority, err := s.load(ctx, "issuer", trustDomain, dir)
 	if errors.Is(err, errNotFound) {
 		if !s.create {
-			return fmt.Errorf("secret %s-issuer is missing; create it from the CA's folder (docs/operations/kubernetes.md)",
+			return fmt.Errorf("secret %s-issuer is missing; create it from the CA directory (docs/operations/kubernetes.md)",
 				s.prefix)
 		}
 		authority, err = s.createIssuer(ctx, trustDomain, dir)

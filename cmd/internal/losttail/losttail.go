@@ -15,7 +15,7 @@ import (
 
 // AddMinEpoch adds the flag --min-epoch.
 func AddMinEpoch(c *cobra.Command, epoch *timeline.Epoch) {
-	c.Flags().Func("min-epoch", "give Kafka clients at least this leader `epoch`; the default follows the clock",
+	c.Flags().Func("min-epoch", "minimum leader `epoch` to report to Kafka clients (default: derived from the clock)",
 		func(text string) error {
 			n, err := strconv.ParseUint(text, 10, 32)
 			if err != nil || n > uint64(timeline.RecoverEpochMax) {
@@ -54,18 +54,18 @@ cursors, Kafka groups and Kafka consumers that check leader epochs notice that. 
 		a.Infof(`- The last entry is more than 7 days old. Once the node runs, check the clocks, and run 'waxwing cluster
   accept-clock'. Until then, records with a TTL or a delay are refused.`)
 	}
-	a.Infof("See docs/runbooks/lost-tail.md.")
+	a.Infof("See docs/runbooks/disaster-recovery.md.")
 	if d.Tiered == nil {
 		return
 	}
 
 	a.Infof("")
-	ListTiered(a, "The data folder", d.Tiered)
-	a.Infof(`- Give every node the archive.url of the old cluster, or one with a copy of its folder tier. It must have
-  %s. Never delete anything in that folder.
-- If this cluster replaces the old one, run 'waxwing cluster fence' once it serves. Never do that in a rehearsal.
-- Without a fence it can read these records only while the old cluster keeps their objects. If that one still runs,
-  it may delete them once its archive.keep has passed since %s.
+	ListTiered(a, "The data directory", d.Tiered)
+	a.Infof(`- Give every node the archive.url of the old cluster, or one with a copy of its tier/ directory. It must
+  contain %s. Never delete anything in that directory.
+- If this cluster replaces the old one, run 'waxwing cluster fence' once it is serving. Never do that in a rehearsal.
+- Without a fence, this cluster can read these records only while the old cluster keeps their objects. If the old
+  cluster is still running, it may delete them once its archive.keep has passed since %s.
 See docs/operations/tiering.md.`, d.Tiered.Marker, cli.FormatTime(d.Time))
 }
 

@@ -46,8 +46,8 @@ func Become(dir, sample string) error {
 
 	_, err = os.Stat(dir)
 	if errors.Is(err, os.ErrPermission) {
-		return fmt.Errorf("%s belongs to user %d, who may not enter a folder above it; allow that, or run the command "+
-			"where the broker runs, such as in its container", dir, owner.uid)
+		return fmt.Errorf("%s belongs to user %d, who cannot access one of its parent directories; grant that access, or "+
+			"run the command where the broker runs, such as in its container", dir, owner.uid)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func find(dir, sample string) (account, error) {
 		info, err = os.Stat(filepath.Dir(dir))
 	}
 	if err != nil {
-		return account{}, fmt.Errorf("data folder %s: %w", dir, err)
+		return account{}, fmt.Errorf("data directory %s: %w", dir, err)
 	}
 	owner := accountOf(info)
 

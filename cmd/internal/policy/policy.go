@@ -17,7 +17,7 @@ import (
 
 // NewCommand returns `waxwing policy`.
 func NewCommand(a *cli.App) *cobra.Command {
-	return cli.CommandGroup("policy", "Show, check, explain and replace the policy, which says who may do what",
+	return cli.CommandGroup("policy", "Show, check, explain and replace the access policy (ACLs)",
 		newPolicyCheck(a),
 		newPolicyExplain(a),
 		newPolicyApply(a), newPolicyShow(a), newPolicyDiff(a), newPolicyReset(a))
@@ -113,7 +113,7 @@ func newPolicyExplain(a *cli.App) *cobra.Command {
 	var identity, action, topic, groupName, issued, file string
 	verbs := policy.VerbNames()
 	c := &cobra.Command{Use: "explain",
-		Short: "Show whether an identity is allowed to do something, and which rule decides",
+		Short: "Show whether an identity may perform an action, and which rule decides",
 		Args:  cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
 			if action == "" {
 				return cli.UsageError("policy explain: --action is required (%s)", verbs)
@@ -146,7 +146,7 @@ func newPolicyExplain(a *cli.App) *cobra.Command {
 
 	f := c.Flags()
 	f.StringVar(&identity, "identity", "",
-		"identity to check (default: your own; checking others needs the permission 'admin')")
+		"identity to check (default: your own; other identities require the 'admin' permission)")
 	f.StringVar(&action, "action", "", "one of "+verbs)
 	f.StringVar(&topic, "topic", "", "topic or pattern")
 	f.StringVar(&groupName, "group", "", "consumer group")
@@ -234,9 +234,12 @@ func newPolicyApply(a *cli.App) *cobra.Command {
 	var expect int64
 	var force bool
 	c := &cobra.Command{Use: "apply -f FILE", Short: "Replace the policy; its tests must pass",
-		Long: `Replace the policy; its tests must pass. The command first lists the permissions that change: "+" can
-allow more, and "-" less. If there are any and standard input is a terminal, it asks; -y answers yes.
-If somebody else changes the policy before you answer, the command fails and changes nothing.`,
+		Long: `Replace the policy. The new policy's tests must pass.
+
+The command first lists the permission changes: "+" marks a change that can grant more access, and
+"-" one that can grant less. If there are any and standard input is a terminal, it prompts for
+confirmation; -y skips the prompt. If someone else changes the policy before you confirm, the
+command fails without changing anything.`,
 		Args: cli.Args(cobra.NoArgs), RunE: func(c *cobra.Command, _ []string) error {
 			if file == "" {
 				return cli.UsageError("policy apply: -f FILE is required")
@@ -289,14 +292,14 @@ If somebody else changes the policy before you answer, the command fails and cha
 
 	c.Flags().StringVarP(&file, "file", "f", "", "policy document; - reads standard input")
 	c.Flags().Int64Var(&expect, "expect", -1,
-		"fail unless this version is in force (default: the version at the start of the command)")
-	c.Flags().BoolVar(&force, "force", false, "apply the policy even if it locks you or the last admin out")
+		"fail unless this policy version is active (default: the version when the command starts)")
+	c.Flags().BoolVar(&force, "force", false, "apply the policy even if it locks out you or the last administrator")
 	return c
 }
 
 func newPolicyShow(a *cli.App) *cobra.Command {
 	var local bool
-	c := &cobra.Command{Use: "show", Short: "Show the access rules that the brokers enforce now",
+	c := &cobra.Command{Use: "show", Short: "Show the active policy",
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			p := admin.New(c).Policy()
@@ -324,7 +327,7 @@ func newPolicyShow(a *cli.App) *cobra.Command {
 func newPolicyDiff(a *cli.App) *cobra.Command {
 	var file string
 	c := &cobra.Command{Use: "diff -f FILE",
-		Short: "Compare a document with the policy in force (exit code 1 if they differ)", Args: cli.Args(cobra.NoArgs),
+		Short: "Compare a document with the active policy (exit code 1 if they differ)", Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if file == "" {
 				return cli.UsageError("policy diff: -f FILE is required")

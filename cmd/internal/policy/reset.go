@@ -23,11 +23,12 @@ func newPolicyReset(a *cli.App) *cobra.Command {
 	var loadKeys func() (*keyring.Ring, error)
 	c := &cobra.Command{
 		Use:   "reset --data-dir DIR --node-id ID -f FILE",
-		Short: "Replace the policy of a stopped node, for example after you have locked yourself out",
-		Long: `Leave a policy in the data folder of a stopped voter. When it starts, this policy replaces that
-of the whole cluster; the other nodes may keep running. This needs no certificate and no permission in
-the policy: run it as root or as the folder's owner. The new policy names "waxwing policy reset" as
-its author.`,
+		Short: "Replace the policy through a stopped node, for example to recover from a lockout",
+		Long: `Write a policy to the data directory of a stopped voter. When that node starts, the policy replaces
+the policy of the whole cluster. The other nodes can keep running.
+
+No certificate or policy permission is required. Run the command as root or as the owner of the data
+directory. The author of the new policy is recorded as "waxwing policy reset".`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if dir == "" || id == "" || file == "" {
@@ -73,8 +74,8 @@ its author.`,
 	}
 
 	f := c.Flags()
-	f.StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir)")
-	f.StringVar(&id, "node-id", "", "name of the node (node.id)")
+	f.StringVar(&dir, "data-dir", "", "data directory of the node (node.data_dir)")
+	f.StringVar(&id, "node-id", "", "node ID (node.id)")
 	f.StringVarP(&file, "file", "f", "", "the new policy")
 	loadKeys = a.KeyFlag(c)
 	return c

@@ -47,29 +47,29 @@ func NewPubCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "pub [TOPIC] [BODY]",
 		Short: "Publish records",
-		Long: `Publish records, and wait until the broker has acknowledged each of them. Acknowledged records are
-on disk (fsynced).
+		Long: `Publish records, and wait until the broker acknowledges each one. Acknowledged records have been
+fsynced to disk.
 
-The body is the argument BODY. Without BODY, or if it is '-', the body is read from standard input.
-With --lines, each line of the input is a record. With --jsonl, each line is a JSON object with
-"body" or "body_base64" and, optionally, "key" or "key_base64", "headers", "ttl", "event_time" and
-"partition", as 'sub' and 'dlq peek' print them with -o jsonl. "body": null is a tombstone. Lines are
-published as they arrive. With -o json, the command prints one line for each acknowledged record.
-Lines may be UTF-8 or UTF-16 with a byte order mark. --jsonl skips blank lines.
+The record body is BODY, or standard input if BODY is omitted or '-'. With --lines, each input line
+is a record. With --jsonl, each line is a JSON object with "body" or "body_base64" and, optionally,
+"key" or "key_base64", "headers", "ttl", "event_time" and "partition". This is the format that 'sub'
+and 'dlq peek' print with -o jsonl. "body": null publishes a tombstone, and blank lines are skipped.
+Lines are published as they arrive, and may be UTF-8, or UTF-16 with a byte order mark. With -o
+json, the command prints one line for each acknowledged record.
 
-The command checks the topic before it reads from a pipe. It goes on after a record that is invalid
-or too large, unless 20 in a row are. Any other error stops it.
+The command checks the topic before it reads from a pipe. It continues after an invalid or oversized
+record, but stops after 20 such records in a row. Any other error stops the command.
 
-With --delay or --at, the broker stores the records and delivers them when they are due, at most a
-year later.
+With --delay or --at, the records are scheduled: the broker stores them and delivers them when they
+are due, at most one year later.
 
-With --atomic, either all lines are published or none. Each line can name its own topic. With
---expect-offset, the record is published only if it gets this offset, that is, if nothing was
-published to the partition in the meantime.
+With --atomic, either all lines are published or none are, and each line can specify its own topic.
+With --expect-offset, the record is published only if it would be assigned that offset, that is, if
+nothing else was published to the partition in the meantime.
 
-If a record is not acknowledged, the command prints which one and why, and the exit code is not 0. A
-record that was "rejected" will never appear in the topic. A record whose outcome is "unknown" may
-appear once, or never.`,
+If a record is not acknowledged, the command prints which record failed and why, and exits with a
+nonzero code. A "rejected" record never appears in the topic. A record with an "unknown" outcome
+appears at most once.`,
 		Example: `  waxwing pub greetings.en hello
   tail -f app.log | waxwing pub logs.app --lines
   waxwing pub orders.eu -k 42 -H source=shop -f order.json
@@ -99,7 +99,8 @@ appear once, or never.`,
 	f.Float64Var(&o.rate, "rate", 0, "publish at most this many records per second (default: no limit)")
 	f.StringVar(&o.ttl, "ttl", "", "time to live of the records, such as 30s")
 	f.StringVar(&o.eventTime, "event-time", "", "when the event happened, such as 2026-12-24T18:00:00Z")
-	f.BoolVar(&o.tombstone, "tombstone", false, "publish a record without a body, which says that its key was deleted")
+	f.BoolVar(&o.tombstone, "tombstone", false,
+		"publish a tombstone: a record without a body that marks its key as deleted")
 	f.IntVar(&o.partition, "partition", -1, "publish to this partition instead of choosing one by key")
 	f.BoolVar(&o.atomic, "atomic", false,
 		"publish all JSON lines or none; each line can have its own topic and expect_offset")
@@ -107,7 +108,7 @@ appear once, or never.`,
 	f.StringVar(&o.at, "at", "", "deliver the records at this time, such as 2026-12-24T18:00:00Z")
 	f.BoolVar(&o.noCompression, "no-compression", false, "never compress batches")
 	f.BoolVar(&o.noCreate, "no-create", false, "fail if the topic is missing, even if the policy would create it")
-	f.Int64Var(&o.expect, "expect-offset", -1, "publish only if the record gets this offset")
+	f.Int64Var(&o.expect, "expect-offset", -1, "publish only if the record would be assigned this offset")
 	f.Lookup("expect-offset").DefValue = "0" // The help then shows no default, instead of one that is refused.
 	return c
 }

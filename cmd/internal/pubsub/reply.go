@@ -31,17 +31,17 @@ func NewReplyCommand(a *cli.App) *cobra.Command {
 	o := replyOptions{grace: client.DefaultConsumeGrace}
 	c := &cobra.Command{
 		Use:   "reply TOPIC [BODY]",
-		Short: "Answer requests on a topic or pattern",
-		Long: `Answer requests on a topic or pattern until interrupted. 'waxwing req' sends requests. Each request
-goes to one responder.
+		Short: "Respond to requests on a topic or pattern",
+		Long: `Respond to requests on a topic or pattern until interrupted. Requests are sent with 'waxwing req',
+and each request is delivered to one responder. Requires the 'consume' permission on the topic.
 
-With BODY, every response is that text. With --exec, the response is the output of a shell command,
-which runs once for each request. It gets the body of the request on standard input, and
-WAXWING_TOPIC and WAXWING_PUBLISHER in its environment. If it fails, the requester gets an error
-with its standard error output. With neither, the request itself is sent back. After SIGTERM or
-Ctrl-C, running commands have --grace to finish.
+With BODY, every response is that text. With --exec, a shell command runs for each request, and its
+output is the response. With neither, the request is echoed back.
 
-This needs the permission 'consume' on the topic.`,
+The --exec command receives the request body on standard input, and WAXWING_TOPIC and
+WAXWING_PUBLISHER in its environment. If it fails, the requester receives an error that contains the
+command's standard error output. After SIGTERM or Ctrl-C, running commands have the --grace period
+to finish.`,
 		Example: `  waxwing reply prices.eu 3.20
   waxwing reply 'reports.*' --exec './report.sh' --parallel 2`,
 		Args: cli.Args(cobra.RangeArgs(1, 2)),
@@ -60,8 +60,9 @@ This needs the permission 'consume' on the topic.`,
 
 	f := c.Flags()
 	f.StringVar(&o.exec, "exec", "", "run this shell command for each request")
-	f.Var((*units.Duration)(&o.grace), "grace", "with --exec: how long the command may go on after a signal to stop")
-	f.IntVar(&o.parallel, "parallel", 8, "handle up to this many requests at once; further ones go to other responders")
+	f.Var((*units.Duration)(&o.grace), "grace",
+		"with --exec: time that a running command has to finish after a stop signal")
+	f.IntVar(&o.parallel, "parallel", 8, "maximum number of concurrent requests; further requests go to other responders")
 	f.IntVarP(&o.count, "count", "n", 0, "stop after `N` requests (default: no limit)")
 	return c
 }
@@ -92,7 +93,7 @@ func respond(ctx context.Context, a *cli.App, o *replyOptions, args []string) er
 			return err
 		}
 
-		a.Infof("answering requests on %s", args[0])
+		a.Infof("responding to requests on %s", args[0])
 		select {
 		case <-enough:
 		case <-r.Done():

@@ -19,15 +19,15 @@ func NewReqCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "req TOPIC [BODY]",
 		Short: "Send a request and print the response",
-		Long: `Send a request to a topic, and print the body of the response. 'waxwing reply' answers requests.
+		Long: `Send a request to a topic and print the response body. To respond to requests, use 'waxwing reply'.
 
-The body is the argument BODY. Without BODY, or if it is '-', the body is read from standard input.
-The request is delivered to one responder, at most once. It is not stored, and the topic need not
-exist. --timeout limits how long the command waits for the response.
+The request body is BODY, or standard input if BODY is omitted or '-'. The request is delivered at
+most once, to one responder. It is not stored, and the topic does not have to exist. --timeout
+limits how long the command waits for the response.
 
-With -o json, the command also prints the headers of the response and the responder's identity.
+With -o json, the command also prints the response headers and the responder's identity.
 
-Exit codes: 3 if there is no responder, 6 if a responder did not answer in time, 1 if the responder
+The exit code is 3 if there is no responder, 6 if the response timed out, and 1 if the responder
 reported an error.`,
 		Example: `  waxwing req prices.eu tea
   waxwing req reports.daily -f query.json --timeout 1m -o json`,

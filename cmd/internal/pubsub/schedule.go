@@ -87,10 +87,10 @@ func NewScheduleCommand(a *cli.App) *cobra.Command {
 
 func newScheduleList(a *cli.App) *cobra.Command {
 	all := false
-	c := &cobra.Command{Use: "ls", Short: "List your scheduled records in the order in which they were published",
+	c := &cobra.Command{Use: "ls", Short: "List your scheduled records in publish order",
 		Args: cli.Args(cobra.NoArgs),
-		Long: `List your scheduled records in the order in which they were published. If a record could not be
-delivered when it was due, HELD shows the reason. The broker retries.`,
+		Long: `List your scheduled records in publish order. If a record could not be delivered when it was due,
+the HELD column shows the reason, and the broker retries the delivery.`,
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			list := []client.Scheduled{}
 			t := &cli.Table{
@@ -107,12 +107,12 @@ delivered when it was due, HELD shows the reason. The broker retries.`,
 			return a.Print(list, t)
 		})}
 
-	c.Flags().BoolVar(&all, "all", false, "list the records of all publishers (needs the permission 'admin')")
+	c.Flags().BoolVar(&all, "all", false, "list the records of all publishers (requires the 'admin' permission)")
 	return c
 }
 
 func newScheduleCancel(a *cli.App) *cobra.Command {
-	return &cobra.Command{Use: "cancel ID", Short: "Cancel a delayed record (pub --delay, --at) before it is delivered",
+	return &cobra.Command{Use: "cancel ID", Short: "Cancel a scheduled record (pub --delay, --at) before it is delivered",
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)

@@ -54,49 +54,58 @@ func NewSubCommand(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "sub TOPIC... | sub -g GROUP",
 		Short: "Read new or existing records",
-		Long: `Read records of topics or patterns. In a pattern, '*' matches one segment of the name, and '>' at
-the end matches one or more segments. Quote patterns, so that the shell does not expand them.
+		Long: `Read records from topics or patterns. In a pattern, '*' matches one segment of the name, and a
+trailing '>' matches one or more segments. Quote patterns so that the shell does not expand them.
 
---from sets where to start:
-  latest                 only new records (default)
+--from sets the start position:
+  latest                 new records only (default)
   earliest               the oldest record
-  OFFSET                 this offset; needs --partition, or a topic with one partition
-  -1h                    records of the last hour; also 30m, 7d and so on
+  OFFSET                 this offset; requires --partition or a single-partition topic
+  -1h                    records from the last hour; also 30m, 7d and so on
   2026-11-24T10:00:00Z   records since this time
-  tail:N                 the last N records of each partition
+  tail:N                 the last N records in each partition
 
-With --stop-at-end, the command stops after the last record that existed when it started; the
-exit code is 3 if a named topic does not exist, and 1 if records are deleted before it has read them.
-With --wait, it stops when no record has arrived for that long; the exit code is 6 if none arrived at all.
+With --stop-at-end, the command stops after the last record that existed when it started. The exit
+code is 3 if a named topic does not exist, and 1 if records were deleted before they could be read.
+With --wait, the command stops when no record has arrived for that long. The exit code is 6 if no
+record arrived at all.
 
--k, --header, --text and --until search all partitions, and print the records that meet all of them.
---until implies --stop-at-end. A search that stops at the end starts at the oldest record unless you
-give --from, and its exit code is 3 if nothing matches.
+-k, --header, --text and --until search all partitions and print the records that match every
+condition. --until implies --stop-at-end. A search that stops at the end starts from the oldest
+record unless you specify --from, and exits with code 3 if nothing matches.
 
--o raw prints each body and a newline. -o body prints exactly the bytes of each body.
+-o raw prints each body followed by a newline. -o body prints only the exact bytes of each body.
 
-With --latest-by-key, the command reads one topic from its start, prints the latest record of each
-key that has not been deleted, and then every new record. This suits compacted topics.
+With --latest-by-key, the command reads one topic from the beginning, prints the latest record for
+each key that has not been deleted, and then prints new records as they arrive. This is intended for
+compacted topics.
 
-With -g, the command is a member of a consumer group. It acknowledges each record after printing it.
-With --stop-at-end, it stops when the group has finished all records that existed when it started.
-The exit code is then 1 if records have become dead in the meantime.
+With -g, the command joins a consumer group and acknowledges each record after printing it. With
+--stop-at-end, it stops when the group has finished all records that existed at the start, and exits
+with code 1 if any records became dead in the meantime.
 
-With --ack manual, you settle records with lines on standard input: "ack HANDLE", "nack HANDLE
-[DELAY [REASON]]" or "term HANDLE REASON". HANDLE is TOPIC/PARTITION@OFFSET and is printed with each record.
-Records that are still open when the input ends are returned to the group. With --ack none, nothing
-is acknowledged. The group delivers those records again, but each delivery uses up one of their attempts, and
-after the last one a record is dead. To look without that, read the topic: waxwing sub TOPIC --from earliest.
+With --ack manual, you settle records by writing commands to standard input:
+  ack HANDLE
+  nack HANDLE [DELAY [REASON]]
+  term HANDLE REASON
+HANDLE is TOPIC/PARTITION@OFFSET and is printed with each record. Records that are still unsettled
+at the end of the input are returned to the group.
 
-With --exec, a shell command runs for each record. It gets the body on standard input, and in its
-environment WAXWING_TOPIC, WAXWING_PARTITION, WAXWING_OFFSET, WAXWING_ATTEMPT, WAXWING_PUBLISHER and
-one WAXWING_HEADER_NAME for each header. Exit code 0 acknowledges the record; any other exit code
-returns it to the group, and a dead letter keeps the end of the command's standard error. After
-SIGTERM or Ctrl-C the command has --grace to finish. If it does not succeed, the record is returned
-and this delivery does not count. If its lease is lost, the command gets SIGTERM at once. In a group
-with --order key, --concurrency never runs two records of one key at the same time. The command and
-its children never outlive sub. With --exec-input jsonl, the command gets the whole record as a line
-that 'pub --jsonl' accepts.`,
+With --ack none, nothing is acknowledged. The group redelivers the records, but each delivery counts
+as an attempt, and a record becomes dead after its last attempt. To inspect records without using up
+attempts, read the topic directly: waxwing sub TOPIC --from earliest.
+
+With --exec, a shell command runs for each record. It receives the body on standard input or, with
+--exec-input jsonl, the whole record as a line that 'pub --jsonl' accepts. Its environment contains
+WAXWING_TOPIC, WAXWING_PARTITION, WAXWING_OFFSET, WAXWING_ATTEMPT, WAXWING_PUBLISHER, and one
+WAXWING_HEADER_NAME per header. Exit code 0 acknowledges the record. Any other exit code returns the
+record to the group, and the end of the command's standard error output is kept in the dead letter.
+In a group with --order key, --concurrency never runs two records with the same key concurrently.
+
+After SIGTERM or Ctrl-C, a running --exec command has the --grace period to finish. If it does not
+succeed, the record is returned and the delivery does not count as an attempt. If the record's lease
+is lost, the command receives SIGTERM immediately. The command and its child processes never outlive
+sub.`,
 		Example: `  waxwing sub 'orders.>' --from earliest --stop-at-end
   waxwing sub logs.app --from -1h -o jsonl
   waxwing sub orders.eu -k order-17 --stop-at-end
@@ -144,9 +153,10 @@ that 'pub --jsonl' accepts.`,
 	f.StringVar(&o.exec, "exec", "", "with -g: run this shell command for each record")
 	f.StringVar(&o.execFormat, "exec-input", "body", "with --exec: the command's standard input, body or jsonl")
 	f.IntVar(&o.concurrency, "concurrency", 1, "with --exec: run up to `N` commands at once")
-	f.Var((*units.Duration)(&o.grace), "grace", "with --exec: how long the command may go on after a signal to stop")
-	f.StringVar(&o.ack, "ack", "auto", "with -g: auto, manual (lines on the standard input) or none")
-	f.StringVar(&o.From, "from", "latest", "where to start: latest, earliest, OFFSET, -1h, a time or tail:N")
+	f.Var((*units.Duration)(&o.grace), "grace",
+		"with --exec: time that a running command has to finish after a stop signal")
+	f.StringVar(&o.ack, "ack", "auto", "with -g: auto, manual (commands on standard input) or none")
+	f.StringVar(&o.From, "from", "latest", "start position: latest, earliest, OFFSET, -1h, a timestamp or tail:N")
 	f.IntVarP(&o.Count, "count", "n", 0, "stop after `N` records (default: no limit)")
 	f.BoolVar(&o.StopAtEnd, "stop-at-end", false, "stop after the last record that exists now")
 	f.BoolVar(&o.latestByKey, "latest-by-key", false, "print the latest record of each key, then new records")
@@ -397,7 +407,7 @@ func finalError(ctx context.Context, c *client.Client, err error, shown int) err
 	}
 	if !connected || err != nil {
 		return &cli.ExitError{Code: cli.ExitConnect,
-			Err: errors.New("no broker answered at the end of --wait, so records may be missing; try: waxwing doctor")}
+			Err: errors.New("no broker responded at the end of --wait, so records may be missing; try: waxwing doctor")}
 	}
 	return nil
 }

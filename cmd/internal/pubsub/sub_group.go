@@ -238,8 +238,8 @@ func printAndSettle(ctx, taking context.Context, a *cli.App, consumer *client.Co
 			cancel()
 		}()
 	case "none":
-		a.Infof("nothing is acknowledged: these records will be delivered again, " +
-			"and each delivery counts towards the group's max_deliver")
+		a.Infof("nothing is acknowledged: these records will be delivered again, and each delivery counts toward the " +
+			"group's max_deliver")
 	}
 
 	pipe := pipeOf(a.Stdout)

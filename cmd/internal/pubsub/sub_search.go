@@ -20,7 +20,7 @@ func (o *SubOptions) addSearchFlags(f *pflag.FlagSet) {
 	f.StringArrayVarP(&o.query.Headers, "header", "H", nil,
 		"print only records with this header: `NAME=VALUE` or NAME; repeatable")
 	f.StringVar(&o.query.Text, "text", "", "print only records whose body contains this `TEXT`")
-	f.StringVar(&o.query.Until, "until", "", "stop after the records of this `TIME`, or age such as 2h")
+	f.StringVar(&o.query.Until, "until", "", "stop after the records up to this `TIME`, or an age such as 2h")
 }
 
 // compileSearch checks the filters, and sets the flags that they imply.

@@ -35,24 +35,24 @@ import (
 func NewCommand(a *cli.App) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "waxwing",
-		Short: "A message broker in which the certificate is the account",
-		Long: `Waxwing is a message broker in which the certificate is the account: services publish and subscribe
-over mutual TLS, and the identity in the certificate decides what they may do.
+		Short: "A replicated message broker secured by mutual TLS (mTLS)",
+		Long: `Waxwing is a replicated message broker for pub/sub and work queues, secured by mutual TLS (mTLS). A
+client's certificate is its account: the identity in the certificate determines its permissions.
 
   waxwing demo            show the main features on a real broker
-  waxwing dev             run a broker for development, with its own certificates
-  waxwing serve -c FILE   run a configured broker
+  waxwing dev             run a development broker with generated certificates
+  waxwing serve -c FILE   run a broker from a configuration file
 
 Exit codes:
-    0 done
-    1 failure, or the answer is "no"
-    2 wrong usage or configuration
+    0 success
+    1 failure, or a check with a negative result
+    2 invalid usage or configuration
     3 not found
-    4 denied
-    5 no connection, or TLS refused
+    4 permission denied
+    5 connection failed, or TLS handshake rejected
     6 timeout, or nothing received
     7 no quorum
-   70 to 78 the broker stopped itself; the last line of its log has the reason
+   70 to 78 the broker stopped itself; the last line of its log gives the reason
   130 interrupted`,
 		SilenceErrors: true, // cli.App.Report prints errors
 		SilenceUsage:  true,

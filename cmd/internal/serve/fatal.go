@@ -43,19 +43,20 @@ func fatalReason(err error) fatalError {
 		return fatalError{cli.ExitStuck, "a database does not close: check the disk before you start the node again"}
 	case errors.Is(err, datadir.ErrDiverged):
 		return fatalError{cli.ExitUnreadable,
-			"this node has another history than the majority: keep its data folder, and see docs/runbooks/divergence.md"}
+			"this node's history has diverged from the majority: keep its data directory, and see docs/runbooks/divergence.md"}
 	case errors.Is(err, datadir.ErrOutdated):
 		return fatalError{cli.ExitUnreadable,
-			"the data folder has lost acknowledged data: start the node with an empty folder, and run waxwing cluster replace"}
+			"the data directory has lost acknowledged data: start the node with an empty directory, and run " +
+				"waxwing cluster replace"}
 	case errors.Is(err, cluster.ErrCorrupt), errors.Is(err, storage.ErrCorrupt),
 		errors.Is(err, cluster.ErrDiskUnreadable) && !durable.IsShortage(err): // a shortage may pass, and is no damage
 		return fatalError{cli.ExitUnreadable,
-			"the data on the disk is damaged or unreadable: check the disk; then start the node with an empty folder and " +
+			"the data on the disk is corrupt or unreadable: check the disk; then start the node with an empty directory and " +
 				"run waxwing cluster replace, or restore a single node from a backup"}
 	case errors.Is(err, storage.ErrFailed):
-		return fatalError{cli.ExitStorage, "writing a segment failed: the next start writes it again from the raft log"}
+		return fatalError{cli.ExitStorage, "writing a segment failed: the next start writes it again from the Raft log"}
 	}
-	return fatalError{cli.ExitRaftLog, "the raft log cannot be written or applied: the next start reads it again"}
+	return fatalError{cli.ExitRaftLog, "the Raft log cannot be written or applied: the next start reads it again"}
 }
 
 // FailStop returns the function that ends the process after a fatal error. After a failed fsync nothing may be

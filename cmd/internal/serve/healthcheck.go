@@ -50,8 +50,10 @@ func NewHealthcheckCommand(a *cli.App) *cobra.Command {
 		}}
 
 	f.Add(c)
-	c.Flags().StringVar(&page, "page", "/livez", "/livez (the process runs) or /readyz (it serves clients)")
-	c.Flags().BoolVar(&container, "container", false, "check the command that this container runs, as the image does")
+	c.Flags().StringVar(&page, "page", "/livez",
+		"endpoint to check: /livez (the process is running) or /readyz (it is serving clients)")
+	c.Flags().BoolVar(&container, "container", false,
+		"check the broker started by this container's command, as the image's health check does")
 	return c
 }
 

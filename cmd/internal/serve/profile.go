@@ -34,12 +34,12 @@ func BeginProfiles(dir, name string) (_ *Profiles, err error) {
 		return nil, nil
 	}
 	if err := safefile.MkdirAll(dir, 0o700); err != nil {
-		return nil, cli.UsageError("folder for profiles: %w", err)
+		return nil, cli.UsageError("profile directory: %w", err)
 	}
 
 	p := &Profiles{name: filepath.Join(dir, name)}
 	if p.cpu, err = safefile.Create(p.file("cpu")); err != nil {
-		return nil, cli.UsageError("folder for profiles: %w", err)
+		return nil, cli.UsageError("profile directory: %w", err)
 	}
 	if err := pprof.StartCPUProfile(p.cpu); err != nil {
 		return nil, errors.Join(fmt.Errorf("profile: %w", err), p.cpu.Close())

@@ -33,19 +33,20 @@ func NewCommand(a *cli.App) *cobra.Command {
 	var f config.Flags
 	c := &cobra.Command{
 		Use:   "serve -c FILE",
-		Short: "Run a configured broker",
-		Long: `Run a broker until SIGTERM or ^C. A second signal kills it. SIGHUP reloads certificates, revocation
-lists and their URLs, identity.issuers, issuer.file, issuer.hosts, policy.file, the encryption keys and the log
-level, and reopens the audit log. Other changes need a restart, and the log names them.
+		Short: "Run a broker from a configuration file",
+		Long: `Run a broker until it receives SIGTERM or Ctrl-C. A second signal terminates it immediately.
 
-Every key of the configuration file can also be set by an environment variable or a flag. Flags
-override the environment, and the environment overrides the file. 'waxwing config init' lists all
-keys.
+SIGHUP reloads certificates, revocation lists and their URLs, identity.issuers, issuer.file,
+issuer.hosts, policy.file, the encryption keys and the log level, and reopens the audit log. Other
+changes require a restart, and are listed in the log.
 
-Exit codes 70 to 75 mean that the broker exited because the disk failed, does not respond, is full,
-or has damaged data. The last line of the log has the reason, and docs/reference/cli.md has the list of codes.
-Exit code 76 means that the node was removed from its cluster, 78 that its configuration is wrong,
-and 2 that it crashed.`,
+Every setting in the configuration file can also be set with an environment variable or a flag.
+Flags override the environment, which overrides the file. 'waxwing config init' lists all settings.
+
+Exit codes 70 to 75 mean that the disk failed, is unresponsive, is full, or contains corrupt data.
+The last line of the log gives the reason, and docs/reference/cli.md lists the codes. Exit code 76
+means that the node was removed from its cluster, 78 that its configuration is invalid, and 2 that
+it crashed.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return serve(c.Context(), a, func() (*config.Config, error) { return f.Load(a.Env) })
@@ -56,7 +57,7 @@ and 2 that it crashed.`,
 }
 
 // errFailover ends Run on a standby when `waxwing cluster recover` asks for its data folder.
-var errFailover = errors.New("waxwing cluster recover needs the data folder")
+var errFailover = errors.New("waxwing cluster recover needs the data directory")
 
 // serve runs a node until ctx ends. A standby stops for a recovery, and then starts again.
 func serve(ctx context.Context, a *cli.App, read func() (*config.Config, error)) error {
@@ -118,8 +119,8 @@ func Run(ctx context.Context, a *cli.App, c *config.Config, reread func() (*conf
 		if err := safefile.CheckTree(c.DataDir); err != nil {
 			return cli.UsageError("node.data_dir: %w", err)
 		}
-		log.Warn("root runs this broker on the data folder of another user, who cannot open the new files; before that "+
-			"user runs it, give them back with chown -R", "folder", c.DataDir)
+		log.Warn("the broker is running as root on another user's data directory, and that user cannot open the new "+
+			"files; restore their ownership with chown -R before that user runs the broker", "folder", c.DataDir)
 	}
 
 	o := NodeOptions(a.Version, c, log, fail)

@@ -26,7 +26,7 @@ import (
 
 // NewArchiveCommand returns waxwing archive.
 func NewArchiveCommand(a *cli.App) *cobra.Command {
-	return cli.CommandGroup("archive", "Restore a cluster from its continuous backup, as it was at a time that you choose",
+	return cli.CommandGroup("archive", "Inspect and restore continuous backups (point-in-time recovery)",
 		newArchiveKeygen(a), newArchiveList(a), newArchiveVerify(a), newArchiveRestore(a), newArchiveResume(a))
 }
 
@@ -45,11 +45,11 @@ type archiveFlags struct {
 
 func (f *archiveFlags) add(c *cobra.Command) {
 	f.keyFlags.add(c)
-	c.Flags().StringVar(&f.cluster, "cluster", "", "`ID` of the cluster, if the bucket has the archives of several")
+	c.Flags().StringVar(&f.cluster, "cluster", "", "cluster `ID`, if the bucket contains archives of several clusters")
 	c.Flags().StringVar(&f.history, "history", "",
-		"if the cluster and a copy of it have both written to the archive: `ID` of the branch to use")
+		"`ID` of the branch to use, if both the cluster and a copy of it have written to the archive")
 	c.Flags().StringArrayVar(&f.ignore, "ignore", nil,
-		"skip the object with this `name`, or all with an ending such as .w1a2b3c4d; repeatable")
+		"skip the object with this `name`, or all objects with a suffix such as .w1a2b3c4d; repeatable")
 }
 
 func (f *archiveFlags) addEntry(c *cobra.Command) {
@@ -160,7 +160,7 @@ func startProgress(a *cli.App, o *recovery.ArchiveOptions) *cli.Progress {
 		case recovery.ArchiveLog:
 			progress.Setf("log: %d of %d entries", done, total)
 		case recovery.ArchiveTier:
-			progress.SetBytes("tier", done, total)
+			progress.SetBytes("tiered storage", done, total)
 		}
 	}
 
@@ -247,17 +247,17 @@ func newArchiveVerify(a *cli.App) *cobra.Command {
 	var sizesOnly bool
 	c := &cobra.Command{
 		Use:   "verify URL --decrypt-key FILE",
-		Short: "Prove that a restore would work, without writing anything",
-		Long: `Do what 'archive restore' does, but in memory: download and decrypt the objects, check their
-signatures and every batch, and apply the log. Exit code 0 means that the entry can be restored.
+		Short: "Verify that an archive can be restored, without writing anything",
+		Long: `Perform 'archive restore' in memory: download and decrypt the objects, verify their signatures and
+every batch, and apply the log. Exit code 0 means that the selected entry can be restored.
 
-Without --at and --before, it verifies the newest entry, and also that no older base (a full copy
-from which a restore starts) lacks a segment. It warns of gaps in the past, and of periods that need
-an earlier root or key.
+Without --at or --before, the command verifies the newest entry, and checks that no older base is
+missing a segment. A base is a full copy from which a restore starts. The command warns about past
+gaps, and about periods that require an earlier root certificate or key.
 
-It then downloads and checks all tiered records of that entry, and names those that cannot be read.
-With --tier-sizes-only it reads only the lists of their objects, and checks that each object exists
-and is long enough.`,
+It then downloads and verifies all tiered records as of that entry, and lists those that are
+unreadable. With --tier-sizes-only, it reads only the object lists, and checks that each object
+exists and is large enough.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			o, err := f.options(c, a, args[0])
@@ -306,7 +306,7 @@ and is long enough.`,
 	f.add(c)
 	f.addEntry(c)
 	c.Flags().BoolVar(&sizesOnly, "tier-sizes-only", false,
-		"for old records that only the bucket has: check object sizes instead of downloading")
+		"for records that are only in tiered storage, check object sizes instead of downloading the objects")
 	return c
 }
 
@@ -318,19 +318,21 @@ func newArchiveRestore(a *cli.App) *cobra.Command {
 	var loadKeys func() (*keyring.Ring, error)
 	c := &cobra.Command{
 		Use:   "restore URL --decrypt-key FILE --data-dir DIR --node-id ID",
-		Short: "Create the data folder of a new cluster from an archive",
-		Long: `Create a data folder from the archive at URL. The result is a new cluster with one node and a new
-cluster ID. It has the topics, records, groups, policy and producers of the newest
-entry, or of the one that --at or --before selects. Certificates that were revoked later stay revoked.
-Open transactions are aborted, and the command prints what is left to do for clients. Start it
-with 'waxwing serve'. Tiered records are not copied: the new cluster reads them in the bucket.
+		Short: "Restore an archive into the data directory of a new cluster",
+		Long: `Create a data directory from the archive at URL. The result is a new single-node cluster with a new
+cluster ID. It contains the topics, records, groups, policy and producers as of the newest entry or,
+for point-in-time recovery, the entry selected by --at or --before. Certificates that were revoked
+after that entry remain revoked. Open transactions are aborted, and the command prints the remaining
+steps for clients. Tiered records are not copied; the new cluster reads them from the bucket. Start
+the node with 'waxwing serve'.
 
-The signatures are checked with the roots of --ca, -c or the context. DIR is encrypted with
---encryption-key-file, or else with the key of -c. It must be empty or not exist yet; its parent
-folder must exist. If the restore is interrupted, no broker starts on DIR. Run the command again:
-it keeps the segments that it has.
+Signatures are verified against the root certificates from --ca, -c or the context. DIR is encrypted
+with --encryption-key-file or, by default, with the key configured in -c. DIR must be empty or not
+exist, and its parent directory must exist. If the restore is interrupted, no broker can start on
+DIR. Run the command again; segments that were already restored are kept.
 
-If root runs the command, the files belong to the owner of DIR or, if DIR is missing, of its parent.`,
+When the command runs as root, the files are owned by the owner of DIR or, if DIR does not exist, by
+the owner of its parent.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			if to.Dir == "" || to.NodeID == "" {
@@ -374,8 +376,8 @@ If root runs the command, the files belong to the owner of DIR or, if DIR is mis
 
 	f.add(c)
 	f.addEntry(c)
-	c.Flags().StringVar(&to.Dir, "data-dir", "", "data folder to create (node.data_dir)")
-	c.Flags().StringVar(&to.NodeID, "node-id", "", "name of the node that will run on it (node.id)")
+	c.Flags().StringVar(&to.Dir, "data-dir", "", "data directory to create (node.data_dir)")
+	c.Flags().StringVar(&to.NodeID, "node-id", "", "ID of the node that will use the data directory (node.id)")
 	losttail.AddMinEpoch(c, &to.MinEpoch)
 	loadKeys = a.KeyFlag(c)
 	return c

@@ -34,7 +34,7 @@ type keyFlags struct {
 func (k *keyFlags) add(c *cobra.Command) {
 	c.Flags().StringArrayVar(&k.files, "decrypt-key", nil, "`file` with private keys from 'archive keygen'; repeatable")
 	c.Flags().StringVarP(&k.config, "config", "c", "",
-		"configuration `file` of a node, for its roots and identity.rules, and in a restore its encryption key")
+		"node configuration `file`, for its root certificates, identity.rules and, in a restore, its encryption key")
 }
 
 // load returns the private keys that decrypt, if any were given, and the roots and rules that signatures are checked
@@ -103,7 +103,7 @@ func withAdvice(err error) error {
 		return fmt.Errorf("%w; give one of its private keys with --decrypt-key", err)
 	case errors.Is(err, archive.ErrUntrusted):
 		advice = append(advice, "if the root has changed, give --ca a file with the old and the new one: 'pki retire' "+
-			"keeps the old one as "+ca.RetiredRootsFile+" in the CA's folder",
+			"keeps the old one as "+ca.RetiredRootsFile+" in the CA directory",
 			"if the nodes need identity.rules, give their configuration with -c")
 	}
 
@@ -129,10 +129,12 @@ func withAdvice(err error) error {
 func newArchiveKeygen(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "keygen FILE",
-		Short: "Make a key pair for the archive and for encrypted backups",
-		Long: `Write a new private key to FILE, with mode 0600, and print its public key. An existing file is never
-replaced. The nodes get only the public key. Keep FILE away from them and from the bucket: without it,
-nothing can be restored. The keys are those of age (age-encryption.org).`,
+		Short: "Generate a key pair for the archive and encrypted backups",
+		Long: `Write a new private key to FILE with mode 0600, and print the public key. An existing file is never
+overwritten. The keys use the age format (age-encryption.org).
+
+Give the nodes only the public key. Store FILE separately from the nodes and the bucket. Without it,
+nothing can be restored.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(_ *cobra.Command, args []string) error {
 			text, public, err := archive.GenerateKey()

@@ -131,13 +131,13 @@ func newArchiveList(a *cli.App) *cobra.Command {
 	var since string
 	c := &cobra.Command{
 		Use:   "ls URL",
-		Short: "Show what can be restored, and the administrative changes in that period",
-		Long: `Show the entries that can be restored, and the gaps between them. This reads only the names of
-objects; 'archive verify' proves that they are intact.
+		Short: "List the restorable range and the administrative changes in it",
+		Long: `List the entries that can be restored, and any gaps between them. This command reads only object
+names; use 'archive verify' to check that the objects are intact.
 
-With --decrypt-key it also lists the administrative changes, including those that the cluster refused.
-To undo one, give its index to 'archive restore --before'. If the bucket has the archives of several
-clusters, it lists those instead; choose one with --cluster.`,
+With --decrypt-key, the command also lists administrative changes, including those that the cluster
+rejected. To undo a change, pass its index to 'archive restore --before'. If the bucket contains
+archives of several clusters, the command lists the clusters instead; select one with --cluster.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			var sinceMs int64
@@ -189,6 +189,6 @@ clusters, it lists those instead; choose one with --cluster.`,
 	}
 
 	f.add(c)
-	c.Flags().StringVar(&since, "since", "", "list only the changes from this `time` on, such as -1h")
+	c.Flags().StringVar(&since, "since", "", "list only changes since this `time`, such as -1h")
 	return c
 }

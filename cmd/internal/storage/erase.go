@@ -17,12 +17,14 @@ import (
 func newStorageErase(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "erase",
-		Short: "Take deleted and expired records off the disks of all nodes now, and wait",
-		Long: `Compact the compacted topics, then rewrite every segment that has deleted or expired records, and
-drop the raft log up to now. Without this command, records are erased within storage.erase_within.
-If you stop waiting, the nodes go on. It needs the permissions admin and observe.
+		Short: "Erase deleted and expired records from the disks of all nodes now",
+		Long: `Compact all compacted topics, rewrite every segment that contains deleted or expired records, and
+discard the Raft log up to the current entry. Without this command, records are erased within
+storage.erase_within. The command waits for completion; if you interrupt it, the nodes continue.
+Requires the 'admin' and 'observe' permissions.
 
-The exit code is 1 if a node does not answer. That node erases as soon as it has caught up.`,
+The exit code is 1 if a node does not respond. That node erases the records as soon as it has caught
+up.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error { return erase(ctx, a, c) }),
 	}

@@ -20,15 +20,15 @@ func newStorageSkip(a *cli.App) *cobra.Command {
 	var loadKeys func() (*keyring.Ring, error)
 	c := &cobra.Command{
 		Use:   "skip-entry --data-dir DIR --index N",
-		Short: "Make a stopped node skip an entry of its log that it cannot apply",
-		Long: `Make a stopped node skip an entry of its raft log. This is the last resort if a node stops at each
-start with "apply entry N". The entry has no effect then: records in it are lost, even if they were
-acknowledged. If the error message names a newer version, upgrade the node instead.
+		Short: "Make a stopped node skip a Raft log entry that it cannot apply",
+		Long: `Make a stopped node skip an entry in its Raft log. This is a last resort for a node that fails at
+every start with "apply entry N". A skipped entry has no effect, so any records in it are lost, even
+if they were acknowledged. If the error message mentions a newer version, upgrade the node instead.
 
-All nodes must skip the same entry. Stop them all, run this command on each, and compare the
-checksums that it prints. While only some nodes skip the entry, the states of the nodes differ, and
-they detect and report this. The file skip.json in the data folder records who ran the command and
-when, and each start logs it. See docs/runbooks/bad-entry.md.`,
+All nodes must skip the same entry. Stop all nodes, run this command on each, and compare the
+checksums that it prints. If only some nodes skip the entry, their states diverge, which the nodes
+detect and report. The file skip.json in the data directory records who ran the command and when,
+and the node logs this at every start. See docs/runbooks/bad-entry.md.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(*cobra.Command, []string) error {
 			if dir == "" || index == 0 {
@@ -43,7 +43,7 @@ when, and each start logs it. See docs/runbooks/bad-entry.md.`,
 		},
 	}
 
-	c.Flags().StringVar(&dir, "data-dir", "", "data folder of the node (node.data_dir)")
+	c.Flags().StringVar(&dir, "data-dir", "", "data directory of the node (node.data_dir)")
 	c.Flags().Uint64Var(&index, "index", 0, "index of the entry, from the last line of the node's log")
 	loadKeys = a.KeyFlag(c)
 	return c

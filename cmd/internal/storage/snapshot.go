@@ -135,22 +135,24 @@ func newSnapshotSave(a *cli.App) *cobra.Command {
 	c := &cobra.Command{
 		Use:   "save FILE",
 		Short: "Write a backup of a running broker to a file",
-		Long: `Write a backup of a running broker to FILE. It contains all records that were acknowledged before
-the command started, with their publishers, offsets and times, as well as topics, policy,
-revocations, and the producer state that prevents duplicates. This needs the permission 'backup'.
+		Long: `Write a backup of a running broker to FILE. The backup contains all records that were acknowledged
+before the command started, with their publishers, offsets and timestamps. It also contains the
+topics, policy, revocations, and the producer state used for deduplication. Requires the 'backup'
+permission.
 
-It lacks the records of tiered topics that only the bucket has. If there are any, the broker refuses
-unless you give --without-tier. A cluster that is restored from the file reads them in the bucket. But
-once the backup is older than archive.keep, this cluster may delete objects that the new one needs.
+Records that are only in tiered storage are not included. If there are any, the broker rejects the
+request unless you specify --without-tier. A cluster restored from the file reads those records from
+the bucket. However, once the backup is older than archive.keep, the original cluster may delete
+objects that the restored cluster needs.
 
-The backup is written to FILE.tmp, which is renamed to FILE after it was fsynced, read back and
-verified. If FILE is -, the backup goes to standard output and is verified while it is written. Its
-file mode is 0600.
+The backup is written to FILE.tmp with mode 0600, fsynced, read back and verified, and then renamed
+to FILE. If FILE is -, the backup is written to standard output and verified as it is written.
 
-A node with an archive encrypts the backup for archive.recipients, and signs it. With --recipient,
-any node does so, for that public key instead. The command then verifies the signature of FILE, and
-its records only with --decrypt-key. It does not verify an encrypted backup that goes to standard
-output. A node that encrypts its data gives out an unencrypted backup only with --allow-plaintext.`,
+A node with an archive encrypts the backup for archive.recipients and signs it. With --recipient,
+any node encrypts and signs the backup, for that public key instead. The command then verifies the
+signature of FILE, but verifies its records only with --decrypt-key. An encrypted backup that is
+written to standard output is not verified. A node that uses encryption at rest produces an
+unencrypted backup only with --allow-plaintext.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			return saveSnapshot(ctx, a, c, args[0], &f)
@@ -158,9 +160,10 @@ output. A node that encrypts its data gives out an unencrypted backup only with 
 	}
 
 	c.Flags().BoolVar(&f.force, "force", false, "replace FILE if it exists")
-	c.Flags().BoolVar(&f.withoutTier, "without-tier", false, "accept that FILE lacks the records that only the bucket has")
+	c.Flags().BoolVar(&f.withoutTier, "without-tier", false,
+		"allow a backup that omits records that are only in tiered storage")
 	c.Flags().BoolVar(&f.plaintext, "allow-plaintext", false,
-		"accept an unencrypted FILE, although the node encrypts its data")
+		"allow an unencrypted backup of a node that uses encryption at rest")
 	c.Flags().StringArrayVar(&f.recipients, "recipient", nil,
 		"encrypt for this public `key` from 'archive keygen', and sign; repeatable")
 	f.add(c)
@@ -297,7 +300,7 @@ func newSnapshotInspect(a *cli.App) *cobra.Command {
 	var keys keyFlags
 	c := &cobra.Command{
 		Use:   "inspect FILE",
-		Short: "Show the header of a backup without reading all of it",
+		Short: "Show a backup's header without reading the whole file",
 		Args:  cli.Args(cobra.ExactArgs(1)),
 		RunE: func(_ *cobra.Command, args []string) error {
 			f, err := safefile.Open(args[0])
@@ -327,12 +330,14 @@ func newSnapshotVerify(a *cli.App) *cobra.Command {
 	var keys keyFlags
 	c := &cobra.Command{
 		Use:   "verify FILE",
-		Short: "Read and check a whole backup",
-		Long: `Read a whole backup and check it: the checksums of the file and of every batch, that no record is
+		Short: "Verify the integrity of a backup",
+		Long: `Read an entire backup and verify that the file and batch checksums are correct, that no record is
 missing, and that the state matches the records. If FILE is -, the backup is read from standard
-input. Exit code 0 means that the backup can be restored. An encrypted backup needs --decrypt-key,
-and its signature is checked with the roots of --ca, -c or the context. The command lists the
-tiered records that the backup lacks. It does not check that the bucket still has them.`,
+input. Exit code 0 means that the backup can be restored.
+
+An encrypted backup requires --decrypt-key, and its signature is verified against the root
+certificates from --ca, -c or the context. The command lists the tiered records that the backup
+omits, but does not check that they are still in the bucket.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			in := a.InterruptibleStdin()
@@ -370,17 +375,18 @@ func newSnapshotRestore(a *cli.App) *cobra.Command {
 	var decrypt keyFlags
 	c := &cobra.Command{
 		Use:   "restore FILE --data-dir DIR --node-id ID",
-		Short: "Create the data folder of a new cluster from a backup",
-		Long: `Create a data folder from a backup. The result is a new cluster with one node and a new cluster ID.
-It has the records, offsets, publishers, topics, policy, revocations and producers of the backup.
-Open transactions are aborted, and the command prints what is left to do for clients. Start it
-with 'waxwing serve'.
+		Short: "Restore a backup into the data directory of a new cluster",
+		Long: `Create a data directory from a backup. The result is a new single-node cluster with a new cluster
+ID. It contains the backup's records, offsets, publishers, topics, policy, revocations and
+producers. Open transactions are aborted, and the command prints the remaining steps for clients.
+Start the node with 'waxwing serve'.
 
-The command verifies the whole backup before it writes anything. DIR must be empty or not exist yet;
-its parent folder must exist. If the restore is interrupted, no broker starts on DIR. Run the
-command again, or delete DIR.
+The command verifies the entire backup before it writes anything. DIR must be empty or not exist,
+and its parent directory must exist. If the restore is interrupted, no broker can start on DIR. Run
+the command again, or delete DIR.
 
-If root runs the command, the files belong to the owner of DIR or, if DIR is missing, of its parent.`,
+When the command runs as root, the files are owned by the owner of DIR or, if DIR does not exist, by
+the owner of its parent.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			if to.Dir == "" || to.NodeID == "" {
@@ -399,8 +405,8 @@ If root runs the command, the files belong to the owner of DIR or, if DIR is mis
 
 	decrypt.add(c)
 	f := c.Flags()
-	f.StringVar(&to.Dir, "data-dir", "", "data folder to create (node.data_dir)")
-	f.StringVar(&to.NodeID, "node-id", "", "name of the node that will run on it (node.id)")
+	f.StringVar(&to.Dir, "data-dir", "", "data directory to create (node.data_dir)")
+	f.StringVar(&to.NodeID, "node-id", "", "ID of the node that will use the data directory (node.id)")
 	losttail.AddMinEpoch(c, &to.MinEpoch)
 	loadKeys = a.KeyFlag(c)
 	return c

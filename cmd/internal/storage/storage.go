@@ -15,7 +15,7 @@ import (
 
 // NewCommand returns `waxwing storage`.
 func NewCommand(a *cli.App) *cobra.Command {
-	return cli.CommandGroup("storage", "Inspect and check the data of a node on disk", newStorageStatus(a),
+	return cli.CommandGroup("storage", "Inspect and verify a node's on-disk data", newStorageStatus(a),
 		newStorageVerify(a), newStorageScrub(a), newStorageErase(a), newStorageSkip(a))
 }
 
@@ -34,7 +34,7 @@ func segmentCells(s *admin.SegmentInfo) []any {
 
 func newStorageStatus(a *cli.App) *cobra.Command {
 	var extents bool
-	c := &cobra.Command{Use: "status", Short: "List the segments of a node with state, folder, files and ranges",
+	c := &cobra.Command{Use: "status", Short: "List a node's segments with their state, directory, files and ranges",
 		Args: cli.Args(cobra.NoArgs),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			return storageStatus(ctx, a, c, extents)
@@ -62,8 +62,8 @@ func storageStatus(ctx context.Context, a *cli.App, c *client.Client, extents bo
 		return err
 	}
 
-	a.Infof("node %s: %s free of %s, publishes are refused below %s; raft log %d..%d; %d of %d sealed segments "+
-		"wait to be checked, %d damaged",
+	a.Infof("node %s: %s free of %s, publishes are refused below %s; Raft log %d..%d; %d of %d sealed segments wait to "+
+		"be checked, %d corrupt",
 		info.Node, cli.Bytes(info.Free), cli.Bytes(info.Total), cli.Bytes(info.Guard),
 		info.LogFirst, info.LogLast, info.Scrub.Due, info.Scrub.Sealed,
 		info.Scrub.Damaged)
@@ -78,7 +78,7 @@ func storageStatus(ctx context.Context, a *cli.App, c *client.Client, extents bo
 func describeKey(k *admin.KeyInfo) string {
 	use := cli.Plural(k.Segments, "segment")
 	if k.RaftLog {
-		use += " and the raft log"
+		use += " and the Raft log"
 	}
 
 	switch {
@@ -110,11 +110,11 @@ func newStorageScrub(a *cli.App) *cobra.Command {
 	var show, wait bool
 	c := &cobra.Command{
 		Use:   "scrub",
-		Short: "Check a node's closed log segments for damage in the background, or show the progress",
-		Long: `Make the node check all its sealed segments now, in the background. It reads them at
-storage.scrub_bytes_per_second and compares them with the checksums from when they were sealed.
+		Short: "Check a node's sealed segments for corruption in the background, or show the progress",
+		Long: `Start a background check of all sealed segments on the node. The node reads them at
+storage.scrub_bytes_per_second and compares them with the checksums recorded when they were sealed.
 Without this command, the node checks each segment once per storage.scrub_interval. With --wait or
---show, the exit code is 1 if a segment is damaged.`,
+--show, the exit code is 1 if a segment is corrupt.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			if show && wait {
@@ -155,7 +155,7 @@ func storageScrub(ctx context.Context, a *cli.App, c *client.Client, start, wait
 		return err
 	}
 
-	t := &cli.Table{Head: []string{"SEALED", "DUE", "DUE_SIZE", "DAMAGED", "READING", "OLDEST", "PER_SECOND"}}
+	t := &cli.Table{Head: []string{"SEALED", "DUE", "DUE_SIZE", "CORRUPT", "READING", "OLDEST", "PER_SECOND"}}
 	t.Add(s.Sealed, s.Due, cli.Bytes(s.DueBytes), s.Damaged, cli.OrDash(s.Segment), cli.FormatTime(s.Oldest),
 		cli.Bytes(s.BytesPerSecond))
 	err = a.Print(s, t)
@@ -163,7 +163,7 @@ func storageScrub(ctx context.Context, a *cli.App, c *client.Client, start, wait
 	// A command that has only started a scrub has no result yet, so earlier damage does not make it fail.
 	if err == nil && s.Damaged > 0 && (wait || !start) {
 		err = &cli.ExitError{Code: cli.ExitFailure,
-			Err: fmt.Errorf("%d segments are damaged; see: waxwing storage status", s.Damaged)}
+			Err: fmt.Errorf("%d segments are corrupt; see: waxwing storage status", s.Damaged)}
 	}
 	return err
 }

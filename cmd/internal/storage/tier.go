@@ -15,7 +15,7 @@ import (
 
 // NewTierCommand returns waxwing tier.
 func NewTierCommand(a *cli.App) *cobra.Command {
-	return cli.CommandGroup("tier", "Deal with lost and leftover objects in the bucket that holds old records",
+	return cli.CommandGroup("tier", "Manage missing and orphaned objects in tiered storage",
 		newTierGiveUp(a), newTierRemove(a))
 }
 
@@ -26,13 +26,14 @@ func newTierGiveUp(a *cli.App) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:   "give-up TOPIC --offsets FIRST-LAST",
-		Short: "Declare unreadable records in the bucket lost, so that readers continue after them",
-		Long: `Declare tiered records lost, so that readers continue after them. 'waxwing cluster status' lists the
-ranges that cannot be read. If their objects can still arrive, wait instead: this cannot be undone.
+		Short: "Declare unreadable tiered records lost, so that readers can continue past them",
+		Long: `Declare tiered records lost, so that readers can continue past them. 'waxwing cluster status' lists
+the unreadable ranges. This cannot be undone, so wait instead if the objects may still become
+available. Requires the 'admin' permission.
 
-The broker refuses a range with a record that it can read. All records before and after the range
-stay. Subscriptions are told of the gap, groups count its records as lost, and Kafka's consumers
-pass over its offsets. It needs the permission "admin".`,
+The broker rejects a range that contains a readable record. Records before and after the range are
+kept. Subscriptions are notified of the gap, groups count its records as lost, and Kafka consumers
+skip its offsets.`,
 		Example: "  waxwing tier give-up events --partition 2 --offsets 3000-3999",
 		Args:    cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
@@ -56,8 +57,8 @@ pass over its offsets. It needs the permission "admin".`,
 		},
 	}
 
-	c.Flags().Uint32Var(&partition, "partition", 0, "`number` of the partition")
-	c.Flags().StringVar(&offsets, "offsets", "", "the `range` of the lost records, such as 3000-3999")
+	c.Flags().Uint32Var(&partition, "partition", 0, "partition `number`")
+	c.Flags().StringVar(&offsets, "offsets", "", "offset `range` of the lost records, such as 3000-3999")
 	return c
 }
 
@@ -78,14 +79,15 @@ func newTierRemove(a *cli.App) *cobra.Command {
 
 	c := &cobra.Command{
 		Use:   "rm CLUSTER",
-		Short: "Delete what a test restore or an abandoned restore has left in the bucket",
-		Long: `Delete the objects that a test restore or an abandoned restore has left in the bucket. CLUSTER is
-the restored cluster's ID, from 'waxwing cluster status'.
+		Short: "Delete the objects that a test restore or an abandoned restore left in the bucket",
+		Long: `Delete the objects that a test restore or an abandoned restore left in the bucket. CLUSTER is the ID
+of the restored cluster, as shown by 'waxwing cluster status'. If the command is interrupted, run it
+again. Requires the 'admin' permission.
 
-The broker refuses if any other cluster may need the objects, if CLUSTER was not restored from this
-cluster or from one that this one has fenced, or if it has written within two days (or within
-archive.keep, if that is shorter). If the command is interrupted, run it again. It needs the
-permission "admin".`,
+The broker rejects the request if any of the following is true:
+  - Another cluster may need the objects.
+  - CLUSTER was restored neither from this cluster nor from one that this cluster has fenced.
+  - CLUSTER has written within the last two days, or within archive.keep if that is shorter.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			question := "Delete the objects of cluster " + args[0] + " for good?"
@@ -108,15 +110,17 @@ permission "admin".`,
 func newArchiveResume(a *cli.App) *cobra.Command {
 	return &cobra.Command{
 		Use:   "resume",
-		Short: "Resume deletions in the bucket, after a copy of this cluster has written to it",
-		Long: `A cluster deletes nothing in its bucket once it has found objects under its ID that it has not
-written. Usually somebody has started a copy of its data folders. Stop that copy for good, or give it
-another archive.url. Then run this command against the cluster that stays.
+		Short: "Resume deleting objects after a copy of this cluster has written to the bucket",
+		Long: `A cluster suspends all deletions in its bucket when it finds objects under its own ID that it did
+not write. This usually means that someone started a copy of its data directories. Stop the copy
+permanently, or give it a different archive.url. Then run this command against the cluster that you
+are keeping. Requires the 'admin' permission.
 
-Never run it against the copy: it would delete tiered records that the original needs.
+Never run this command against the copy, which would then delete tiered records that the original
+cluster needs.
 
-Deletions resume after up to two minutes, unless the other cluster still runs. The objects of that
-one are deleted after archive.keep. It needs the permission "admin".`,
+Deletions resume within two minutes, unless the other cluster is still running. The other cluster's
+objects are deleted after archive.keep.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			question := "Is this the only cluster with its ID that still needs the bucket?"

@@ -54,19 +54,22 @@ func NewTopicRestoreCommand(a *cli.App, usage map[string]string) *cobra.Command 
 	r := &topicRestore{a: a}
 	r.command = &cobra.Command{
 		Use:   "restore NAME URL|FILE",
-		Short: "Bring a removed topic back, while the cluster keeps running",
-		Long: `Bring a topic back from the archive at URL, as it was just before its removal. Records keep their
-offsets and times, and groups resume at their offsets. The command reserves the name, lists what it
-cannot restore, and asks for confirmation. Nobody sees the topic until it is complete. After an
-interruption, run the command again: it resumes. It waits up to 5 minutes for a cluster that does not
-answer; --timeout limits the whole command.
+		Short: "Restore a deleted topic into a running cluster",
+		Long: `Restore a topic from the archive at URL, as it was immediately before it was removed. Records keep
+their offsets and timestamps, and groups resume at their previous offsets. The command reserves the
+name, lists anything that it cannot restore, and prompts for confirmation. The topic is not visible
+until the restore is complete.
 
-To restore another moment (--at, --before, or a snapshot FILE), give a new name with --as, so that no
-offset is used twice. Such a copy is never a queue, and the positions of groups are not restored.
+If the command is interrupted, run it again to resume. It waits up to 5 minutes for an unresponsive
+cluster; --timeout applies to the whole command.
 
-This needs the permissions import, manage and publish on the name, and manage on its groups. You
-become the publisher of the records, and their field "origin" names the original publisher. The
-private key stays on this machine. See docs/runbooks/deleted-topic.md.`,
+To restore another point in time (--at, --before, or a snapshot FILE), specify a new name with --as,
+so that offsets are never reused. Such a copy is never a queue, and group positions are not
+restored.
+
+Requires the 'import', 'manage' and 'publish' permissions on the topic name, and 'manage' on its
+groups. You become the publisher of the restored records, and their "origin" field identifies the
+original publisher. The private key never leaves this machine. See docs/runbooks/deleted-topic.md.`,
 		Args: cli.Args(cobra.RangeArgs(1, 2)),
 		RunE: r.run,
 	}
@@ -79,10 +82,12 @@ private key stays on this machine. See docs/runbooks/deleted-topic.md.`,
 		"`index` of the removal to undo, if the topic was removed more than once")
 	f.StringVar(&r.options.As, "as", "", "restore a copy with this `name`")
 	f.BoolVar(&r.options.RepeatForGroups, "repeat-for-groups", false,
-		"with --as: accept that existing groups match the copy, and get all its records")
-	f.StringVar(&r.options.Scratch, "scratch", "", "`folder` for an encrypted temporary file (default: $TMPDIR or /tmp)")
-	f.StringVar(&r.bucketURL, "bucket", "", "with a snapshot: the archive's `URL`, for the tiered records that it lacks")
-	f.BoolVar(&r.abort, "abort", false, "give up an unfinished restore, and free its name; needs no URL")
+		"with --as: allow existing groups whose patterns match the copy to receive all its records")
+	f.StringVar(&r.options.Scratch, "scratch", "",
+		"`directory` for an encrypted temporary file (default: $TMPDIR or /tmp)")
+	f.StringVar(&r.bucketURL, "bucket", "",
+		"with a snapshot: the archive `URL`, for tiered records that the snapshot omits")
+	f.BoolVar(&r.abort, "abort", false, "abort an unfinished restore and release its name; no URL is required")
 
 	// Only the settings that act at once have a flag. The others can be altered afterwards.
 	var all cobra.Command

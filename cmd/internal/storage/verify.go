@@ -27,13 +27,14 @@ func newStorageVerify(a *cli.App) *cobra.Command {
 	var loadKeys func() (*keyring.Ring, error)
 	c := &cobra.Command{
 		Use:   "verify [DIR]",
-		Short: "Check a node's closed log segments for damage now (exit code 1: damage found)",
-		Long: `Without DIR, the broker reads and checks its sealed segments now, one after the other.
+		Short: "Check a node's sealed segments for corruption now (exit code 1 if any is found)",
+		Long: `Check a node's data for corruption. Without DIR, the running broker reads and verifies its sealed
+segments immediately, one at a time.
 
-DIR is the data folder of a stopped node (node.data_dir). The command then checks the segments,
-every entry of the raft log, and node.json. It does not change the folder, and no broker can start
-on the folder while it runs. It cannot detect that a whole segment is missing; the node detects this
-at its next start.`,
+DIR is the data directory of a stopped node (node.data_dir). With DIR, the command verifies the
+segments, every Raft log entry, and node.json. It does not modify the directory, and no broker can
+start on the directory while the command is running. It cannot detect that an entire segment is
+missing; the node detects this at its next start.`,
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: func(c *cobra.Command, args []string) error {
 			if len(args) == 1 {
@@ -68,7 +69,7 @@ at its next start.`,
 
 // errDamaged returns the error of a verification that found damage.
 func errDamaged(n int) error {
-	return &cli.ExitError{Code: cli.ExitFailure, Err: fmt.Errorf("damage found: %d; see above", n)}
+	return &cli.ExitError{Code: cli.ExitFailure, Err: fmt.Errorf("corruption found: %d; see above", n)}
 }
 
 // verifyNode makes a running broker check its segments, with one request for each. It goes on after a damaged segment,
@@ -179,7 +180,7 @@ func verifyFolder(ctx context.Context, a *cli.App, dir string, keys *keyring.Rin
 		}
 	}
 
-	progress.Setf("verifying the raft log")
+	progress.Setf("verifying the Raft log")
 	r, err := recovery.CheckDataDir(ctx, lock, keys, func() (storage.Head, bool) { return head, sealed })
 	if err != nil {
 		return err

@@ -24,10 +24,13 @@ import (
 func NewCommand(a *cli.App) *cobra.Command {
 	interval := units.Duration(2 * time.Second)
 	count := uint(0)
-	c := &cobra.Command{Use: "top", Short: "Watch the busiest topics and identities, and the lag of groups",
-		Long: `Show the busiest topics and identities, and the groups with dead jobs or most lag, until Ctrl-C.
-Rates are averages over 5 seconds. You see the topics and groups that you may describe; to see identities,
-you need the permission 'observe'. In a pipe or with -o json, it prints all rows, once unless -n is given.`,
+	c := &cobra.Command{Use: "top", Short: "Monitor the busiest topics and identities, and consumer lag",
+		Long: `Show the busiest topics and identities, and the groups with dead records or the highest consumer
+lag, until you press Ctrl-C. Rates are averaged over 5 seconds.
+
+Only topics and groups that you are allowed to describe are shown. Showing identities requires the
+'observe' permission. When the output is a pipe, or with -o json, the command prints all rows once,
+or as many times as -n specifies.`,
 		Args: cli.Args(cobra.NoArgs), RunE: func(cmd *cobra.Command, _ []string) error {
 			if time.Duration(interval) < 100*time.Millisecond {
 				return cli.UsageError("top: --interval must be at least 100ms")
@@ -43,7 +46,7 @@ you need the permission 'observe'. In a pipe or with -o json, it prints all rows
 			})
 		}}
 
-	c.Flags().Var(&interval, "interval", "time between two updates")
+	c.Flags().Var(&interval, "interval", "refresh interval")
 	c.Flags().UintVarP(&count, "count", "n", 0, "stop after `N` updates")
 	return c
 }
@@ -175,7 +178,7 @@ func (v *view) lines(width, height int) []string {
 	}
 
 	groups := &cli.Table{
-		Head:     []string{"GROUP", "LAG", "AGE", "MEMBERS", "DEAD", "TROUBLE"},
+		Head:     []string{"GROUP", "LAG", "AGE", "MEMBERS", "DEAD", "ISSUES"},
 		Optional: []string{"AGE"},
 	}
 	for _, g := range v.Groups[:min(len(v.Groups), rowsMax)] {

@@ -10,9 +10,10 @@ import (
 )
 
 func newTopicProtect(a *cli.App) *cobra.Command {
-	return &cobra.Command{Use: "protect NAME", Short: "Protect a topic against removal, purges and a shorter retention",
-		Long: `Protect a topic. Nobody can then remove or purge it, shorten its retention, or make it compacted or a
-queue. Its present settings still delete records. Only 'waxwing topic unprotect' lifts the protection.`,
+	return &cobra.Command{Use: "protect NAME", Short: "Protect a topic against removal, purging and reduced retention",
+		Long: `Protect a topic. A protected topic cannot be removed, purged, given a shorter retention, or
+converted to a compacted topic or a queue. Its current retention settings continue to delete
+records. Only 'waxwing topic unprotect' removes the protection.`,
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			info, err := c.Topics().Alter(ctx, args[0], client.TopicSpec{Protected: true})
@@ -25,7 +26,7 @@ queue. Its present settings still delete records. Only 'waxwing topic unprotect'
 
 func newTopicUnprotect(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "unprotect NAME",
-		Short: "Undo 'topic protect': allow removal, purges and a shorter retention again",
+		Short: "Remove a topic's protection, allowing removal, purging and reduced retention",
 		Args:  cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			info, err := c.Topics().Unprotect(ctx, args[0])

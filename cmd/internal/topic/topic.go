@@ -18,20 +18,20 @@ import (
 var usage = map[string]string{
 	"partitions":    "`number` of partitions (default 1, also for 0); it can be increased, never reduced",
 	"max_age":       "delete records older than this `age`, such as 90m, 168h or 7d",
-	"max_bytes":     "keep this `size` per partition, such as 10GiB; a full queue refuses publishes",
-	"max_records":   "keep this `number` of records per partition; a full queue refuses publishes",
+	"max_bytes":     "maximum `size` per partition, such as 10GiB; a full queue rejects publishes",
+	"max_records":   "maximum `number` of records per partition; a full queue rejects publishes",
 	"compact":       "keep only the latest record of each key",
-	"min_age":       "with --compact: a record replaces older ones only at this `age`, such as 1h",
-	"tombstone_age": "with --compact: keep tombstones at least this `time` (default 24h)",
-	"queue":         "make it a work queue: delete records once all its groups have acknowledged them",
-	"tiered":        "move old records to the archive's bucket, where readers still get them",
+	"min_age":       "with --compact: minimum `age` at which a record replaces older ones, such as 1h",
+	"tombstone_age": "with --compact: minimum `time` to keep tombstones (default 24h)",
+	"queue":         "make the topic a work queue, which deletes records once all its groups have acknowledged them",
+	"tiered":        "move old records to tiered storage in the archive bucket, where they remain readable",
 	"local_age":     "with --tiered: move records at this `age`, such as 1h (default: when a disk is half full)",
 	"append_time":   "show Kafka clients the append time of new records, not their event time",
-	"protected":     "refuse a removal, a purge and a shorter retention, until 'waxwing topic unprotect'",
+	"protected":     "reject removal, purging and reduced retention until 'waxwing topic unprotect'",
 
-	"compact_within":    "with --compact: compact once a record has this `age`, even if that frees little space",
-	"max_message_bytes": "refuse records, and batches of Kafka clients, beyond this `size`",
-	"max_event_ahead":   "refuse records whose event time is more than this `time` in the future",
+	"compact_within":    "with --compact: compact once a record reaches this `age`, even if that frees little space",
+	"max_message_bytes": "reject records and Kafka batches larger than this `size`",
+	"max_event_ahead":   "reject records whose event time is more than this `time` in the future",
 	"kafka_compression": "send records to Kafka clients in this `codec`: gzip, snappy, lz4 or zstd",
 	"kafka_configs":     "`text` with Kafka topic configs that only Kafka clients set and read",
 }
@@ -60,23 +60,41 @@ func newTopicCreate(a *cli.App) *cobra.Command {
 					return &client.RejectedError{Op: "create topic", Resource: info.Name, Code: protocol.CodeExists,
 						Text: err.Error()}
 				}
-				if !created {
-					a.Infof("topic %s exists already", info.Name)
-				}
-				return showTopic(a, &info)
+				return reportCreation(a, &info, created)
 			}
 
 			info, err := c.Topics().Create(ctx, args[0], s.Spec)
 			if err != nil {
 				return err
 			}
-			return showTopic(a, &info)
+			return reportCreation(a, &info, true)
 		})}
 
 	s.AddFlags(c, setting.Topic, usage, false)
 	c.Flags().BoolVar(&ifNotExists, "if-not-exists", false,
 		"succeed if the topic exists, unless a given --queue or --compact differs")
 	return c
+}
+
+// reportCreation prints one line about a topic, or all its settings with -o json.
+func reportCreation(a *cli.App, info *client.TopicInfo, created bool) error {
+	if !created {
+		a.Infof("topic %s exists already", info.Name)
+	}
+	if a.Flags.Output == "json" {
+		return a.PrintJSON(info)
+	}
+	if !created {
+		return nil
+	}
+
+	kind := "topic"
+	if info.Queue {
+		kind = "queue"
+	}
+	_, err := fmt.Fprintf(a.Stdout, "Created %s %s with %s.\n", kind, info.Name,
+		cli.Plural(int(info.Partitions), "partition"))
+	return err
 }
 
 // topicsAs returns the client's topic functions. With local, they read the state of the connected node.
@@ -89,7 +107,7 @@ func topicsAs(c *client.Client, local bool) *client.Topics {
 
 func newTopicList(a *cli.App) *cobra.Command {
 	var local bool
-	c := &cobra.Command{Use: "ls [PATTERN]", Short: "List the topics that you may use",
+	c := &cobra.Command{Use: "ls [PATTERN]", Short: "List the topics that you have access to",
 		Args: cli.Args(cobra.MaximumNArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			pattern := ">"
@@ -137,7 +155,7 @@ func newTopicShow(a *cli.App) *cobra.Command {
 
 func newTopicAlter(a *cli.App) *cobra.Command {
 	var s cli.Settings[client.TopicSpec]
-	c := &cobra.Command{Use: "alter NAME", Short: "Change settings of a topic", Args: cli.Args(cobra.ExactArgs(1)),
+	c := &cobra.Command{Use: "alter NAME", Short: "Change a topic's settings", Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(s.Given) == 0 {
 				return cli.UsageError("topic alter: nothing to change; see waxwing topic alter --help")
@@ -185,7 +203,7 @@ func alter(ctx context.Context, a *cli.App, c *client.Client, name string,
 }
 
 func newTopicPurge(a *cli.App) *cobra.Command {
-	return &cobra.Command{Use: "purge NAME", Short: "Delete the records of a topic, and keep the topic",
+	return &cobra.Command{Use: "purge NAME", Short: "Delete a topic's records without removing the topic",
 		Args: cli.Args(cobra.ExactArgs(1)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			loss, err := c.Topics().PreviewPurge(ctx, args[0])
@@ -209,10 +227,10 @@ func newTopicPurge(a *cli.App) *cobra.Command {
 
 func newTopicDetach(a *cli.App) *cobra.Command {
 	return &cobra.Command{Use: "detach QUEUE GROUP",
-		Short: "Let a work queue delete records without waiting for this group to acknowledge them",
-		Long: `Make a queue stop keeping records for a group. The queue then deletes what its other groups have
-acknowledged. The group is attached again when an identity with a permission on the queue joins or
-alters it.`,
+		Short: "Stop a work queue from retaining records for a group",
+		Long: `Stop a queue from retaining records for a group. The queue then deletes records as soon as its other
+groups have acknowledged them. The group is attached again when an identity with a permission on the
+queue joins or alters the group.`,
 		Args: cli.Args(cobra.ExactArgs(2)),
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			queue, group := args[0], args[1]
@@ -252,7 +270,7 @@ func newTopicPeek(a *cli.App) *cobra.Command {
 			return pubsub.Subscribe(cmd.Context(), a, &o)
 		}}
 	c.Flags().IntVarP(&n, "count", "n", 10, "at most `N` records")
-	c.Flags().StringVar(&from, "from", "earliest", "where to start, as in 'waxwing sub'")
+	c.Flags().StringVar(&from, "from", "earliest", "start position, as in 'waxwing sub'")
 	return c
 }
 

@@ -14,15 +14,16 @@ import (
 
 // NewTransactionCommand returns `waxwing transaction`.
 func NewTransactionCommand(a *cli.App) *cobra.Command {
-	return cli.CommandGroup("transaction", "List and abort the open transactions of Kafka producers",
+	return cli.CommandGroup("transaction", "List and abort open Kafka transactions",
 		newTransactionList(a), newTransactionAbort(a))
 }
 
 func newTransactionList(a *cli.App) *cobra.Command {
 	var name string
 	c := &cobra.Command{Use: "ls", Short: "List open transactions", Args: cli.Args(cobra.NoArgs),
-		Long: `List open transactions. The readers of their partitions wait until they end, at the latest at DEADLINE.
-To see those of other identities, you need the permission 'observe' or 'admin'.`,
+		Long: `List open transactions. Readers of the affected partitions wait until a transaction ends, which
+happens no later than its DEADLINE. Listing the transactions of other identities requires the
+'observe' or 'admin' permission.`,
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, _ []string) error {
 			list := []admin.TransactionInfo{}
 			t := &cli.Table{
@@ -41,18 +42,20 @@ To see those of other identities, you need the permission 'observe' or 'admin'.`
 			return a.Print(list, t)
 		})}
 
-	c.Flags().StringVar(&name, "topic", "", "only those with records in this `topic`")
+	c.Flags().StringVar(&name, "topic", "", "list only transactions with records in this `topic`")
 	return c
 }
 
 func newTransactionAbort(a *cli.App) *cobra.Command {
 	var identity string
 	c := &cobra.Command{Use: "abort ID", Short: "Abort an open transaction", Args: cli.Args(cobra.ExactArgs(1)),
-		Long: `Abort the transaction that is open under a transactional id. Its records stay hidden, and its producer gets an
-error. The producer can begin another one: to stop it, revoke its certificate or its permission 'transact'.`,
+		Long: `Abort the open transaction with the given transactional ID. Its records are never made visible, and
+its producer receives an error. The producer can still begin a new transaction. To prevent that,
+revoke its certificate or remove its 'transact' permission.`,
 		RunE: a.Connected(func(ctx context.Context, c *client.Client, args []string) error {
 			return admin.New(c).AbortTransaction(ctx, args[0], identity)
 		})}
-	c.Flags().StringVar(&identity, "identity", "", "the producer's `identity`, if several use this transactional id")
+	c.Flags().StringVar(&identity, "identity", "",
+		"the producer's `identity`, if several identities use this transactional ID")
 	return c
 }

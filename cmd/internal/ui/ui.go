@@ -26,10 +26,10 @@ func NewCommand(a *cli.App) *cobra.Command {
 	var noBrowser bool
 	c := &cobra.Command{
 		Use:   "ui",
-		Short: "Open the web page in a browser, with your certificate",
-		Long: `Open the broker's web page through a proxy on 127.0.0.1 that uses your certificate. The command prints
-the address, and runs until you stop it. The address contains a secret: on this machine, whoever knows it has your
-permissions.`,
+		Short: "Open the web UI in a browser, authenticated with your certificate",
+		Long: `Open the broker's web UI through a proxy on 127.0.0.1 that authenticates with your certificate. The
+command prints the URL and runs until you stop it. The URL contains a secret: anyone on this machine
+who knows it can act with your permissions.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			return run(c.Context(), a, o, !noBrowser && cli.IsTerminal(a.Stdout))
@@ -40,7 +40,7 @@ permissions.`,
 		"`HOST:PORT` of a broker's HTTPS listener, repeatable (default: each server, with its port + 2)")
 	c.Flags().IntVar(&o.Port, "port", 0, "local port (default: a free one)")
 	c.Flags().StringVar(&o.Bind, "bind", "",
-		"in a container whose --port is published on 127.0.0.1: listen on this `IP`, such as 0.0.0.0")
+		"listen on this `IP`, such as 0.0.0.0, in a container whose --port is published on 127.0.0.1")
 	c.Flags().BoolVar(&noBrowser, "no-browser", false, "only print the address")
 	return c
 }

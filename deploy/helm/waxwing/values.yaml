@@ -49,8 +49,8 @@ encryption:
   secret: "" # an existing Secret whose entry `keys` has one key per line; the nodes notice changes
   keyCommand: [] # prints the same; it needs an image of your own that has the program
 
-# The continuous archive (docs/operations/backup.md). The folder tier/ below its URL has the only copy of the old records of tiered
-# topics. Do not change the URL without copying that.
+# The continuous archive (docs/operations/backup.md). The tier/ directory below its URL holds the only copy of the old
+# records of tiered topics. Do not change the URL without copying that.
 archive:
   url: "" # such as s3://bucket/prefix?region=eu-west-1
   recipients: [] # public keys of age

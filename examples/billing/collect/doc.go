@@ -2,5 +2,5 @@
 // checks that none is missing, duplicated, out of order, changed or from another publisher. It uses only the public
 // client.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package collect

@@ -1,6 +1,6 @@
 // Package brokertest runs whole nodes for tests: real TLS, real raft, real Badger, in this process.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package brokertest
 
 import (

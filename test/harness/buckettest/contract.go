@@ -1,6 +1,6 @@
 // Package buckettest checks what every kind of bucket promises.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package buckettest
 
 import (

@@ -1,6 +1,6 @@
 // Package clienttest has what the tests in client and client/integration share. It must not import the broker.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package clienttest
 
 import (

@@ -1,6 +1,6 @@
 // Package clustertest starts complete replicas for tests: real raft, real raft-wal, real Badger.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package clustertest
 
 import (

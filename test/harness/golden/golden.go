@@ -1,7 +1,8 @@
 // Package golden finds and unpacks the golden sets in testdata/formats: what each cluster version has written, in every
 // format. The tests of cmd/internal/golden check the sets, and write the one that is not released yet.
+// The package also compares the generated pages of the manual with their generators.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package golden
 
 import (

@@ -15,5 +15,5 @@
 //
 // The package is for tests and imports nothing of the project. A Recorder is safe for concurrent use.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package history

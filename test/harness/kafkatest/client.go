@@ -1,6 +1,6 @@
 // Package kafkatest has a client for tests that sends single Kafka requests.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package kafkatest
 
 import (

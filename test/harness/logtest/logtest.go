@@ -1,7 +1,7 @@
 // Package logtest fails a test whose nodes log an error or advice for a fault, unless the test expects it. The fixtures
 // of clusters use it, so every test of a start, failover, catch-up or upgrade also looks for false alarms.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package logtest
 
 import (
@@ -17,11 +17,13 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/guard"
 )
 
-// alarm matches an error in each format of the log, and advice that only a fault justifies.
-var alarm = regexp.MustCompile(`level=ERROR|"level":"ERROR"| ERR |damaged|is not near log time`)
+// alarm matches an error in each format of the log, and advice that only a fault justifies. Earlier releases
+// say "damaged" for "corrupt".
+var alarm = regexp.MustCompile(`level=ERROR|"level":"ERROR"| ERR |is not near log time|` +
+	`damaged|\b(is|are|was|be|or) corrupt|corrupt (or|segments)`)
 
 // excused matches what a node rightly says if a slow machine keeps it from its work, or if the test suspends its links.
-var excused = regexp.MustCompile(`the disk does not answer|nothing was applied for|error="the test `)
+var excused = regexp.MustCompile(`the disk does not (answer|respond)|nothing was applied for|error="the test `)
 
 var (
 	mu       sync.Mutex

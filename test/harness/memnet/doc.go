@@ -6,5 +6,5 @@
 // data waits until Release, like packets that are retransmitted until they arrive. Network.RoundTrip adds
 // distance. Apart from that it is not a simulation of a network: nothing is dropped or reordered.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package memnet

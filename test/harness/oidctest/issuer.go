@@ -1,7 +1,7 @@
 // Package oidctest is a stand-in for a platform that signs tokens, such as GitHub Actions or Kubernetes. It writes JWTs
 // and keys by itself, so that the tests do not compare the node's library with itself.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package oidctest
 
 import (

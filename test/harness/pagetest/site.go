@@ -1,6 +1,6 @@
 // Package pagetest fills a cluster with data for the tests of the web page, with and without a browser.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package pagetest
 
 import (

@@ -1,6 +1,6 @@
 // Package poll lets a test wait for a state that no event announces, such as the status of another process.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package poll
 
 import (

@@ -40,5 +40,5 @@
 // A harness that is killed leaves its mounts behind: unmount what /proc/mounts shows below a folder
 // named powercut-*; the loop devices are released automatically.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package powercut

@@ -1,6 +1,6 @@
 // Package processtest runs brokers as real processes, for tests and benchmarks that kill, pause or measure them.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package processtest
 
 import (

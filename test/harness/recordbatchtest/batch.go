@@ -1,6 +1,6 @@
 // Package recordbatchtest writes and reads record batches with kmsg, so that tests do not rely on package recordbatch.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package recordbatchtest
 
 import (

@@ -8,7 +8,7 @@
 // The environment variable WAXWING_SUITE chooses one; the default is quick, or check with a flag such as -run.
 // With `go test -short`, every suite leaves out the tests that start a node.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package suite
 
 import (
@@ -86,8 +86,8 @@ func StartsProcess(t testing.TB) {
 	}
 }
 
-// Need skips t unless this run contains the suite s. The message names the rows of docs/internals/tests.md that the
-// test covers, or another reason.
+// Need skips t unless this run contains the suite s. The message names the labels of the scenarios that the test
+// covers, such as T-07, or another reason.
 func Need(t testing.TB, s Suite, rows ...string) {
 	t.Helper()
 	if Current() < s {

@@ -7,5 +7,5 @@
 //
 // It works on linux/amd64, and skips the test on other processors.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package wallclock

@@ -1,6 +1,6 @@
 // Package webtest has HTTPS clients for tests. They check every response against the OpenAPI document.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package webtest
 
 import (

@@ -1,7 +1,7 @@
 // Package workloadtest serves the SPIFFE Workload API for tests: grpc-go over a Unix socket, built from go-spiffe's
 // definitions.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package workloadtest
 
 import (

@@ -1,6 +1,6 @@
 // Package zstdtest builds malformed zstd frames (RFC 8878) that no encoder writes.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package zstdtest
 
 import (

@@ -7,5 +7,5 @@
 // the traffic and the stored bytes. The libraries run in the programs of test/clients, whose JSON counts as the
 // client's time. The traffic is that of the whole loopback interface, so use a network namespace on a busy machine.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package costs

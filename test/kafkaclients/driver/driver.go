@@ -4,7 +4,7 @@
 // Drivers keep the defaults of their library, except that they wait and retry for as long as a slow machine needs.
 // With Job.Defaults they keep all of them.
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package driver
 
 import (

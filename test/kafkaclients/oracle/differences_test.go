@@ -12,22 +12,22 @@ type difference struct {
 
 var differences = []difference{
 	// Producers.
-	{page: "A batch never overtakes one that was refused",
+	{page: "Batches that follow a rejected batch fail until it is resent",
 		why:   "the producer may send the first one again, and it would then be lost as out of order",
 		forks: true, lines: []string{
 			`produce.* \(unknown, follows a refusal.*ErrorCode: Kafka OK, Waxwing OUT_OF_ORDER_SEQ`}},
-	{page: "A repeated batch is recognised among the last 16",
+	{page: "Duplicate detection covers the last 16 batches of a producer",
 		why:   "its offset is the true answer, and an error would make the producer write it again under a new epoch",
 		lines: []string{`produce.* \(repeats.*ErrorCode: Kafka OUT_OF_ORDER_SEQUENCE_NUMBER, Waxwing OK`}},
-	{page: "An unknown producer goes on at any sequence, also with KIP-890",
+	{page: "An unknown producer can start at any sequence number",
 		why:   "Kafka refuses the batch, and then commits the transaction without it",
 		forks: true, lines: []string{
 			`^v1[23] [pq] .*produce.* \(unknown.*ErrorCode: Kafka OUT_OF_ORDER_SEQUENCE_NUMBER, Waxwing OK`}},
-	{page: "A late batch does not block the next transaction",
+	{page: "Rejecting a late duplicate does not block subsequent batches",
 		why:   "Kafka waits for the refused batch although it has stored it before, so the producer needs a new epoch",
 		forks: true, lines: []string{
 			`[pq] produce.* \(follows a refusal, in sequence.*ErrorCode: Kafka OUT_OF_ORDER_SEQUENCE_NUMBER, Waxwing OK`}},
-	{page: "Header names that start with `waxwing-` are refused",
+	{page: "Header names that start with `waxwing-` are reserved",
 		why:   "readers can trust the headers that the broker adds",
 		forks: true, lines: []string{`shape=reserved .*ErrorCode: Kafka OK, Waxwing INVALID_RECORD`}},
 	{why: "no client sends it. Sequences in and outside transactions are kept apart, so it cannot harm the transaction",
@@ -38,11 +38,11 @@ var differences = []difference{
 		lines: []string{`produce .*refused.*\.LogStartOffset: Kafka \d+, Waxwing -1$`}},
 
 	// Readers.
-	{page: "The first leader epoch is 1",
+	{page: "Leader epochs start at 1",
 		why: "sarama and kafka-go send 0 for none. Committed offsets have the current epoch",
 		lines: []string{`LeaderEpoch: Kafka 0, Waxwing 1$`, `(offsets|OffsetFetch) .*LeaderEpoch: Kafka -1, Waxwing 1$`,
 			`OffsetForLeaderEpoch first .*(EndOffset|LeaderEpoch): Kafka -1, Waxwing 1$`}},
-	{page: "A search by time finds only records",
+	{page: "Timestamp lookups never return transaction markers",
 		why:   "Kafka also finds the marker of a transaction, which has the broker's time and which no program can read",
 		lines: []string{`list time=2 marker .*(Offset|Timestamp|LeaderEpoch): Kafka \d+, Waxwing -1$`}},
 	{why: "old clients pass an aborted record at offset 0 once more is stable; docs/internals/kafka.md says why",
@@ -51,18 +51,18 @@ var differences = []difference{
 		lines: []string{`(fetch|list) committed.* trimmed .*Offset: Kafka 0, Waxwing 2$`}},
 
 	// Transactions.
-	{page: "A transaction takes an offset only where it has records",
+	{page: "Transaction markers are written only to partitions that received records",
 		why:   "one entry of the log ends it everywhere, so no partition needs a marker to learn of that",
 		forks: true, lines: []string{`a partition without records.*\) end\d.*\.Offset: `}},
-	{page: "A fenced producer stays fenced",
+	{page: "A fenced producer cannot abort its successor's transaction or obtain its epoch",
 		why:   "Kafka aborts the open transaction before it looks at the epoch in InitProducerId",
 		forks: true, lines: []string{
 			`init.* \(fenced, Ongoing.*\) transaction: Kafka CompleteAbort, Waxwing Ongoing$`}},
-	{page: "A fenced producer stays fenced",
+	{page: "A fenced producer cannot abort its successor's transaction or obtain its epoch",
 		why:   "Kafka takes it for a repeated InitProducerId and hands out the current epoch, although that has been used",
 		forks: true, lines: []string{
 			`init.* \(fenced, (Complete|Ongoing).*\) .ErrorCode: Kafka OK, Waxwing (PRODUCER_FENCED|INVALID_PRODUCER_EPOCH)`}},
-	{page: "A refused batch or offset opens no transaction",
+	{page: "A rejected batch or offset does not open a transaction",
 		why:   "Kafka adds the partition first, and would then commit a transaction that has none of its records",
 		forks: true, lines: []string{
 			`^v1[23] .*(produce|stage).* transaction: Kafka Ongoing, Waxwing (Empty|Complete\w+)$`}},
@@ -82,14 +82,14 @@ var differences = []difference{
 		forks: true, lines: []string{
 			`store .*\(PreparingRebalance, no assignment yet\) .*ErrorCode: Kafka OK, Waxwing REBALANCE_IN_PROGRESS`,
 			`stage member=a .*\(no assignment yet.*.*ErrorCode: Kafka OK, Waxwing ILLEGAL_GENERATION`}},
-	{page: "A static member that restarts with other topics starts a rebalance",
+	{page: "A static member that restarts with different topics triggers a rebalance",
 		why:   "on Kafka it keeps its old partitions, and nobody reads the new topics",
 		forks: true, lines: []string{
 			`join restart u/0 \(Stable\) (group|s.Generation|s.SkipAssignment|s.LeaderID|s.Members): `}},
-	{page: "A member's own earlier assignors do not count against it",
+	{page: "The only member of a group can change its assignor immediately",
 		why:   "on Kafka, the only member of a group cannot change its assignor until its old session has ended",
 		forks: true, lines: []string{`a join protocols=other .*: Kafka INCONSISTENT_GROUP_PROTOCOL, Waxwing OK`}},
-	{page: "`session.timeout.ms` may be as short as 1 s",
+	{page: "The minimum `session.timeout.ms` is 1 s",
 		why:   "Kafka's operators can lower its minimum of 6 s; there is no such setting here, and their programs must work",
 		forks: true, lines: []string{
 			`join session=5999 .*ErrorCode: Kafka INVALID_SESSION_TIMEOUT, Waxwing (OK|MEMBER_ID_REQ)`}},
@@ -101,11 +101,11 @@ var differences = []difference{
 		lines: []string{`(DescribeGroups|consumers) .*AuthorizedOperations: Kafka 3400, Waxwing 328$`}},
 
 	// Groups with the consumer protocol.
-	{page: "A group has one protocol at a time",
+	{page: "A group uses one protocol at a time",
 		why:   "Kafka translates between the protocols, which only matters during one rolling restart",
 		forks: true, lines: []string{`beat mixed .*ErrorCode: Kafka OK, Waxwing COORDINATOR_LOAD_IN_PROGRESS`,
 			`join .*mixed .*ErrorCode: Kafka OK, Waxwing COORDINATOR_LOAD_IN_PROGRESS`}},
-	{page: "A member whose group is gone joins again",
+	{page: "Members rejoin if their group disappears",
 		why: "GROUP_ID_NOT_FOUND ends a consumer for good, and a restore can take a group away under its members",
 		lines: []string{`beat .*ErrorCode: Kafka GROUP_ID_NOT_FOUND, Waxwing UNKNOWN_MEMBER_ID`,
 			`store .*\(Dead.*ErrorCode: Kafka GROUP_ID_NOT_FOUND, Waxwing ILLEGAL_GENERATION`}},
@@ -115,7 +115,7 @@ var differences = []difference{
 	{page: "A member can repeat a heartbeat whose response was lost",
 		why:   "Kafka takes a static member that repeats its join for a second process, which ends the consumer",
 		lines: []string{`z beat epoch=0 .*ErrorCode: Kafka UNRELEASED_INSTANCE_ID, Waxwing OK`}},
-	{page: "A member can read offsets with an earlier epoch",
+	{page: "OffsetFetch accepts an earlier member epoch",
 		why:   "the request may have crossed a heartbeat, and reading changes nothing",
 		lines: []string{`offsets previous .*ErrorCode: Kafka STALE_MEMBER_EPOCH, Waxwing OK`}},
 	{why: "the assignment is repeated first: a client that has missed a partition would never report that it is gone",
@@ -131,16 +131,16 @@ var differences = []difference{
 		lines: []string{`^v0 ConsumerGroupHeartbeat unnamed .*MemberID: Kafka \S{22}, Waxwing \S{26}$`}},
 
 	// Topics.
-	{page: "A compacted topic cannot get more partitions",
+	{page: "Partitions cannot be added to a compacted topic",
 		why:   "keys would move, and their old values would stay in the old partition for ever",
 		forks: true, lines: []string{`CreatePartitions compacted .*ErrorCode: Kafka OK, Waxwing POLICY_VIOLATION`}},
-	{page: "Some defaults of topics differ",
+	{page: "Topic defaults differ",
 		why: "a default says what the broker does, and that is the same for all protocols",
 		lines: []string{`\[retention.ms\].Value: Kafka 604800000, Waxwing -1$`,
 			`\[max.message.bytes\].Value: Kafka 1048588, Waxwing 8388620$`,
 			`\[message.timestamp.after.max.ms\].Value: Kafka 3600000, Waxwing 9223372036854775807$`,
 			`\[flush.(messages|ms)\].Value: Kafka 9223372036854775807, Waxwing [01]$`}},
-	{page: "A setting that Waxwing would not honour is refused",
+	{page: "Configs that Waxwing cannot honor are rejected",
 		why:   "a program must not rely on a promise that nobody keeps",
 		forks: true, lines: []string{refusedSetting("min.insync.replicas=2"),
 			refusedSetting("unclean.leader.election.enable=true"), refusedSetting("message.timestamp.before.max.ms=1000")}},

@@ -183,7 +183,7 @@ func (c *comparison) listed(line string) *difference {
 func TestThePageListsTheDifferences(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/reference/kafka.md")
 	must(t, err)
-	_, section, _ := strings.Cut(string(page), "\n## Responses that differ from Kafka's\n")
+	_, section, _ := strings.Cut(string(page), "\n## Protocol differences\n")
 	section, _, _ = strings.Cut(section, "\n#")
 	onPage, listed := map[string]bool{}, map[string]bool{}
 	for _, item := range regexp.MustCompile(`(?m)^- \*\*(.+?)[.:]?\*\*`).FindAllStringSubmatch(section, -1) {

@@ -20,7 +20,7 @@ const connector = `{"connector.class": "io.debezium.connector.postgresql.Postgre
 	"topic.prefix": "shop", "exactly.once.support": "required"}`
 
 func TestDebeziumCopiesEachRowOnce(t *testing.T) {
-	const section = "kafka-programs.md#Connect with Debezium"
+	const section = "kafka.md#Kafka Connect and Debezium"
 	r := newRun(t, "connect", section, nil)
 	port, sql := r.startPostgres()
 	sql("CREATE TABLE orders (id integer PRIMARY KEY)")

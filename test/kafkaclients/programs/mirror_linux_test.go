@@ -19,7 +19,7 @@ import (
 
 // TestMirrorMakerMovesRecordsAndOffsets follows the guide for moving from Kafka.
 func TestMirrorMakerMovesRecordsAndOffsets(t *testing.T) {
-	const section = "kafka.md#Copy topics and offsets with MirrorMaker 2"
+	const section = "kafka.md#MirrorMaker 2"
 	r := newRun(t, "mirror", section, nil)
 	address, kafka := r.startKafka()
 	r.configure(section, "kafka.bootstrap.servers="+address, "listeners=http://"+r.reserve())

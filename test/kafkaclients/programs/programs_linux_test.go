@@ -15,7 +15,7 @@ var firstNumber = regexp.MustCompile(`^(\d+)`)
 
 // TestStreamsCountsExactlyOnce also requires that the counts in RocksDB survive kill -9.
 func TestStreamsCountsExactlyOnce(t *testing.T) {
-	r := newRun(t, "streams", "kafka-programs.md#Kafka Streams", map[string]string{"kafka.publisher_header": "true"})
+	r := newRun(t, "streams", "kafka.md#Kafka Streams", map[string]string{"kafka.publisher_header": "true"})
 	r.configure("kafka.md#Java", "ssl.keystore.location=counter.pem")
 	r.create("orders", "counts")
 	r.follow(firstNumber, "counts")
@@ -38,7 +38,7 @@ func TestStreamsCountsExactlyOnce(t *testing.T) {
 }
 
 func TestSpringWritesInvoicesAndDeadLettersExactlyOnce(t *testing.T) {
-	const section = "kafka-programs.md#Spring"
+	const section = "kafka.md#Spring for Apache Kafka"
 	r := newRun(t, "spring", section, nil)
 	r.configure(section, "spring.kafka.consumer.properties.session.timeout.ms=10000", "logging.level.root=warn",
 		"logging.file.name=/dev/stderr")
@@ -59,7 +59,7 @@ func TestSpringWritesInvoicesAndDeadLettersExactlyOnce(t *testing.T) {
 
 // TestFlinkResumesFromASavepoint would see every order twice if the job began again.
 func TestFlinkResumesFromASavepoint(t *testing.T) {
-	r := newRun(t, "flink", "kafka-programs.md#Flink", nil)
+	r := newRun(t, "flink", "kafka.md#Apache Flink", nil)
 	r.configure("kafka.md#Java", "ssl.keystore.location=copier.pem")
 	r.create("orders", "copies")
 	r.follow(firstNumber, "copies")

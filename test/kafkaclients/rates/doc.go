@@ -5,5 +5,5 @@
 //	go test -C test/kafkaclients ./rates -bench Fetch -benchtime 7x -other /path/to/waxwing
 //	go test -C test/kafkaclients ./rates -bench SpreadReads -benchtime 3x
 //
-// This package is not part of the promised API, and may change in any release.
+// This package is not part of the stable API, and may change in any release.
 package rates

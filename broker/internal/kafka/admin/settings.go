@@ -121,7 +121,7 @@ func (t configTable) set(set configs, name string, value *string) error {
 	c := t.find(name)
 	switch {
 	case c == nil:
-		return api.Errorf(api.InvalidConfig, "%.100q cannot be set; docs/guides/kafka.md lists the settings of topics", name)
+		return api.Errorf(api.InvalidConfig, "%.100q cannot be set; docs/reference/kafka.md lists the topic configs", name)
 	case value == nil:
 		return api.Errorf(api.InvalidConfig, "%s is null; give a value, or leave it out", name)
 	}

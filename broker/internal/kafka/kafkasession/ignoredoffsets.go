@@ -9,9 +9,9 @@ import (
 )
 
 // ErrIgnoredOffsets is the refusal of Group.CheckMemberPosition.
-var ErrIgnoredOffsets = errors.New("the commit could delete unread jobs: the member never asked for the group's " +
-	"offsets. Start it at the committed ones (@platformatic/kafka: mode 'committed'). A member that seeks is " +
-	"refused too, unless it asks first")
+var ErrIgnoredOffsets = errors.New("the commit could delete unread records: the member never asked for the group's " +
+	"offsets. Start it at the committed ones (@platformatic/kafka: mode 'committed'). A member that seeks is refused " +
+	"too, unless it asks first")
 
 // NoteOffsetRequest records that the caller has asked for the offsets of the group. Any node answers that, but only the
 // leader judges commits, and members ask their coordinator.

@@ -11,8 +11,8 @@ import (
 )
 
 // ErrForeignPosition is the refusal of KnownTopics.Check.
-var ErrForeignPosition = errors.New("the position would delete unread jobs, and may be from a removed topic of this " +
-	"name; restart the consumer, or first reset the group to the earliest offset")
+var ErrForeignPosition = errors.New("the position would delete unread records, and may be from a removed topic of " +
+	"this name; restart the consumer, or first reset the group to the earliest offset")
 
 // knownPartitionsMax limits what KnownTopics remembers for one connection.
 const knownPartitionsMax = 512

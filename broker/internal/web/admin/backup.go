@@ -20,9 +20,11 @@ func backupCalls() []api.Call {
 	return []api.Call{{Name: "saveSnapshot", Method: "POST", Keeps: apierror.KeepsChange, Path: "/v1/snapshots",
 		Right: "backup", Handle: saveSnapshot,
 		Params: []api.Param{
-			{Name: "recipient", NotEmpty: true, Doc: "Encrypt it for these public keys of age, separated by commas."},
-			{Name: "allow_plaintext", Type: api.Boolean, Doc: "Accept it unencrypted, although the node encrypts its data."},
-			{Name: "without_tier", Type: api.Boolean, Doc: "Accept that it lacks the records which only the bucket has."}},
+			{Name: "recipient", NotEmpty: true, Doc: "Encrypt the backup for these age public keys, separated by commas."},
+			{Name: "allow_plaintext", Type: api.Boolean, Doc: "Allow an unencrypted backup of a node that uses " +
+				"encryption at rest."},
+			{Name: "without_tier", Type: api.Boolean, Doc: "Allow a backup that omits records that are only " +
+				"in tiered storage."}},
 		Summary: "Download a backup, for waxwing snapshot restore", Answer: api.Content{mediaBytes: nil}}}
 }
 

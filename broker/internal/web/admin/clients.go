@@ -21,8 +21,8 @@ func clientCalls() []api.Call {
 
 type clientPage struct {
 	page[protocol.ClientInfo]
-	Traffic []protocol.IdentityTraffic `json:"traffic,omitempty" doc:"It begins on the page with the last items."`
-	Silent  []string                   `json:"silent_nodes,omitempty" doc:"Nodes that did not answer, and are left out."`
+	Traffic []protocol.IdentityTraffic `json:"traffic,omitempty" doc:"Starts on the page that contains the last items."`
+	Silent  []string                   `json:"silent_nodes,omitempty" doc:"Nodes that did not respond, and are omitted."`
 }
 
 // clientPosition is the payload of a page token. If Identity is empty, the page begins among the connections. Otherwise

@@ -23,17 +23,17 @@ func clusterCalls() []api.Call {
 			Path:  path + "/members/{node}",
 			Right: "admin", Summary: "Remove a node permanently", Example: api.Example{Path: path + "/members/n4"},
 			Params: []api.Param{{Name: "force", Type: api.Boolean,
-				Doc: "Even if the cluster then stops until other nodes are back."}}}),
+				Doc: "Remove the node even if the cluster becomes unavailable until other nodes return."}}}),
 		jsonCall(replaceMember, api.Call{Name: "replaceMember", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  path + "/members/{node}/replace",
-			Right: "admin", Summary: "Accept the empty disk of a member in place of its lost one",
+			Right: "admin", Summary: "Replace a member's lost disk with an empty one",
 			Example: api.Example{Path: path + "/members/n4/replace"}}),
 		jsonBodyCall(transferLeader, api.Call{Name: "transferLeader", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  path + "/transfer-leader",
 			Right: "admin", Summary: "Transfer leadership", Example: api.Example{Body: `{"node":"n2"}`}}),
 		jsonCall(acceptClock, api.Call{Name: "acceptClock", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  path + "/accept-clock",
-			Right: "admin", Summary: "Set log time to the nodes' clocks after a stop of more than 7 days"}),
+			Right: "admin", Summary: "Advance log time to the node clocks after a shutdown of more than 7 days"}),
 		jsonBodyCall(finalizeUpgrade, api.Call{Name: "finalizeUpgrade", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  path + "/finalize-upgrade",
 			Right: "admin", Summary: "Raise the cluster version",
@@ -46,8 +46,8 @@ func getCluster(r *api.Request) (*protocol.Cluster, error) {
 }
 
 type newMember struct {
-	Address string `json:"address" doc:"HOST:PORT of its peer port."`
-	Standby bool   `json:"standby,omitempty" doc:"It never votes; a member loses its vote."`
+	Address string `json:"address" doc:"The node's peer address, as HOST:PORT."`
+	Standby bool   `json:"standby,omitempty" doc:"A standby never votes. An existing voter stops voting."`
 }
 
 func addMember(r *api.Request, body *newMember) (done, error) {
@@ -67,7 +67,7 @@ func replaceMember(r *api.Request) (done, error) {
 }
 
 type newLeader struct {
-	Node string `json:"node,omitempty" doc:"Default: the node with the newest log."`
+	Node string `json:"node,omitempty" doc:"Default: the node with the most up-to-date log."`
 }
 
 func transferLeader(r *api.Request, body *newLeader) (done, error) {

@@ -13,29 +13,29 @@ func deadLetterCalls() []api.Call {
 	return []api.Call{
 		jsonCall(listDead, api.Call{Name: "listDeadLetters", Method: "GET", Keeps: apierror.KeepsMemory, Path: path,
 			Right:   "consume",
-			Summary: "List the parked records and dead letters of a group",
-			Params: []api.Param{{Name: "bodies", Type: api.Boolean, Doc: "With keys, headers and bodies."},
+			Summary: "List a group's parked records and dead letters",
+			Params: []api.Param{{Name: "bodies", Type: api.Boolean, Doc: "Include keys, headers and bodies."},
 				pageParam, limitParam}}),
 		jsonBodyCall(settleDead(protocol.DeadReplay), api.Call{Name: "replayDeadLetters", Method: "POST",
 			Keeps: apierror.KeepsChange,
-			Path:  path + "/replay", Right: "manage", Summary: "Deliver dead records again, only to this group",
+			Path:  path + "/replay", Right: "manage", Summary: "Redeliver dead records to this group only",
 			Example: example}),
 		jsonBodyCall(settleDead(protocol.DeadPurge), api.Call{Name: "purgeDeadLetters", Method: "POST",
 			Keeps: apierror.KeepsChange,
-			Path:  path + "/purge", Right: "manage", Summary: "Forget dead records; their dead letters may stay readable",
+			Path:  path + "/purge", Right: "manage", Summary: "Purge dead records; their dead letters may remain readable",
 			Example: example}),
 	}
 }
 
 type deadRecord struct {
-	ID string `json:"id" doc:"For replay and purge."`
+	ID string `json:"id" doc:"Identifies the record in a replay or purge."`
 	protocol.DeadRecord
 	recordjson.Fields
 }
 
 type deadPage struct {
 	page[deadRecord]
-	Hidden bool `json:"hidden" doc:"There may be more in topics that you may not consume."`
+	Hidden bool `json:"hidden" doc:"Topics that you may not consume may have more dead records."`
 }
 
 // deadKind returns the token kind for the ids of dead records. It names the group, so an id is valid only there.
@@ -66,14 +66,14 @@ func listDead(r *api.Request) (none deadPage, err error) {
 }
 
 type deadIDs struct {
-	IDs    []string `json:"ids" doc:"At most 1000, from the list."`
-	DryRun bool     `json:"dry_run,omitempty" doc:"For a purge: only say what is deleted and what stays."`
+	IDs    []string `json:"ids" doc:"Up to 1000 IDs from the list of dead records."`
+	DryRun bool     `json:"dry_run,omitempty" doc:"For a purge: only report what would be deleted and kept."`
 }
 
 type deadCount struct {
-	Count    uint64   `json:"count" doc:"Without records that are gone, or were handled before."`
-	Readable uint64   `json:"readable,omitempty" doc:"After a purge: the dead letters that stay in their topic."`
-	Lines    []string `json:"lines,omitempty" doc:"After a dry run: what is deleted and what stays, for people."`
+	Count    uint64   `json:"count" doc:"Excludes records that no longer exist or were already handled."`
+	Readable uint64   `json:"readable,omitempty" doc:"After a purge: the dead letters that remain in their topic."`
+	Lines    []string `json:"lines,omitempty" doc:"After a dry run: a readable summary of what is deleted and kept."`
 }
 
 func settleDead(op uint8) func(*api.Request, *deadIDs) (deadCount, error) {

@@ -27,11 +27,11 @@ func groupCalls() []api.Call {
 			Example: api.Example{Path: "/v1/groups/shipping", Body: `{"topics":["orders"],"max_deliver":5}`}}),
 		settingsCall(alterGroup, groupChange{}, api.Call{Name: "alterGroup", Method: "PATCH", Keeps: apierror.KeepsChange,
 			Path:  groupPath,
-			Right: "manage", Summary: "Change settings of a group", Example: api.Example{Body: `{"ack_wait":"1m"}`},
+			Right: "manage", Summary: "Change a group's settings", Example: api.Example{Body: `{"ack_wait":"1m"}`},
 			Params: confirmParams}),
 		settingsCall(previewGroup, groupPreview{}, api.Call{Name: "previewGroup", Method: "POST",
 			Keeps: apierror.KeepsMemory, Path: groupPath + "/preview", Right: "describe or consume or manage or admin",
-			Summary: "Show what a change of a group would delete", Example: api.Example{Body: `{"action":"delete"}`}}),
+			Summary: "Preview what a group change would delete", Example: api.Example{Body: `{"action":"delete"}`}}),
 		jsonCall(pauseGroup, api.Call{Name: "pauseGroup", Method: "POST", Keeps: apierror.KeepsChange,
 			Path: groupPath + "/pause", Right: "manage",
 			Summary: "Stop deliveries to a group"}),
@@ -72,7 +72,7 @@ func getGroup(r *api.Request) (protocol.GroupInfo, error) {
 // groupChange describes the body of alterGroup.
 type groupChange struct {
 	protocol.GroupSpec
-	Paused *bool `json:"paused,omitempty" doc:"Pause or resume the group afterwards."`
+	Paused *bool `json:"paused,omitempty" doc:"Pause or resume the group afterward."`
 }
 
 // newGroup describes the body of createGroup.
@@ -148,14 +148,14 @@ type groupReset struct {
 	Topic     string  `json:"topic,omitempty" doc:"Only this topic."`
 	Partition *uint32 `json:"partition,omitempty" doc:"Only this partition."`
 	DryRun    bool    `json:"dry_run,omitempty" doc:"Only return the plan."`
-	Confirm   *string `json:"confirm,omitempty" doc:"From a dry run. The group moves to the positions of that plan."`
+	Confirm   *string `json:"confirm,omitempty" doc:"From a dry run. The group moves to the positions in that plan."`
 }
 
 type resetPlan struct {
 	Moves   []protocol.GroupMove `json:"moves"`
 	Partial bool                 `json:"partial,omitempty" doc:"Topics that you may not see are not reset."`
-	Lines   []string             `json:"lines,omitempty" doc:"After a dry run: what the reset does, for people."`
-	Confirm string               `json:"confirm,omitempty" doc:"After a dry run: for the field confirm of the reset."`
+	Lines   []string             `json:"lines,omitempty" doc:"After a dry run: a readable summary of the reset."`
+	Confirm string               `json:"confirm,omitempty" doc:"After a dry run: the value for the reset's confirm field."`
 }
 
 // resetGroup moves a group to another position, or only returns the plan for that.

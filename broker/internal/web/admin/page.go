@@ -13,14 +13,14 @@ const (
 )
 
 var (
-	pageParam  = api.Param{Name: "page", Doc: "The field next of the previous response."}
-	limitParam = api.Param{Name: "limit", Type: api.Integer, Doc: "At most this many items, from 1 to 1000."}
+	pageParam  = api.Param{Name: "page", Doc: "The next field of the previous response."}
+	limitParam = api.Param{Name: "limit", Type: api.Integer, Doc: "The maximum number of items, from 1 to 1000."}
 )
 
 // page is a part of a list.
 type page[T any] struct {
 	Items []T    `json:"items"`
-	Next  string `json:"next,omitempty" doc:"For the parameter page. It is missing at the end of the list."`
+	Next  string `json:"next,omitempty" doc:"The value for the page parameter. Omitted on the last page."`
 }
 
 // readPage returns the parameter limit. If the request has a page token, it decodes the token's payload into position.

@@ -11,7 +11,8 @@ import (
 
 // confirmParams are those of a change that has a preview.
 var confirmParams = []api.Param{
-	{Name: "confirm", NotEmpty: true, Doc: "From a preview. The change takes no more than that showed."},
+	{Name: "confirm", NotEmpty: true, Doc: "The confirm value from a preview. The change deletes no more than the " +
+		"preview showed."},
 }
 
 // topicPreview describes the body of previewTopic.
@@ -28,9 +29,9 @@ type groupPreview struct {
 }
 
 type preview struct {
-	Lines   []string `json:"lines" doc:"What is deleted and what stays, for people."`
-	Deletes bool     `json:"deletes" doc:"The change may delete stored records at once."`
-	Confirm string   `json:"confirm" doc:"For the parameter confirm of the change."`
+	Lines   []string `json:"lines" doc:"A readable summary of what is deleted and kept."`
+	Deletes bool     `json:"deletes" doc:"The change may delete stored records immediately."`
+	Confirm string   `json:"confirm" doc:"The value for the change's confirm parameter."`
 }
 
 func askPreview(r *api.Request, m protocol.Message) (preview, error) {

@@ -20,10 +20,10 @@ func recordStatusCalls() []api.Call {
 			Example: api.Example{Path: "/v1/topics/orders/record-status?offset=0"}}),
 		jsonBodyCall(changeRecords(protocol.RecordRetry), api.Call{Name: "retryRecords", Method: "POST",
 			Keeps: apierror.KeepsChange, Path: groupPath + "/retry", Right: "manage",
-			Summary: "End the delay of one record, or of all retries", Example: example}),
+			Summary: "Retry one record, or all retrying records, immediately", Example: example}),
 		jsonBodyCall(changeRecords(protocol.RecordSetAside), api.Call{Name: "setRecordsAside", Method: "POST",
 			Keeps: apierror.KeepsChange, Path: groupPath + "/set-aside", Right: "manage",
-			Summary: "Make one waiting record dead, or all retries", Example: example}),
+			Summary: "Mark one waiting record, or all retrying records, as dead", Example: example}),
 	}
 }
 
@@ -50,11 +50,11 @@ type recordSelection struct {
 	Topic     string  `json:"topic,omitempty"`
 	Partition *uint32 `json:"partition,omitempty" doc:"By default 0."`
 	Offset    *int64  `json:"offset,omitempty" doc:"Required with topic."`
-	All       bool    `json:"all,omitempty" doc:"Instead of one record: all that have failed and wait for a retry."`
+	All       bool    `json:"all,omitempty" doc:"Apply to all failed records that are waiting for a retry."`
 }
 
 type changedRecords struct {
-	Count uint64 `json:"count" doc:"Without records that a worker is running."`
+	Count uint64 `json:"count" doc:"Excludes records that a worker is processing."`
 }
 
 func changeRecords(op uint8) func(*api.Request, *recordSelection) (changedRecords, error) {

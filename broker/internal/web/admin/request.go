@@ -24,7 +24,7 @@ func requestCalls() []api.Call {
 
 type reply struct {
 	recordjson.Reply
-	Failed bool   `json:"failed" doc:"The responder got the request, but could not handle it."`
+	Failed bool   `json:"failed" doc:"The responder received the request, but could not handle it."`
 	Error  string `json:"error,omitempty" doc:"The responder's reason."`
 }
 

@@ -27,9 +27,9 @@ func revocationCalls() []api.Call {
 
 type newRevocation struct {
 	protocol.Revocation
-	Force       bool            `json:"force,omitempty" doc:"Even if it cuts off you or a majority of the nodes."`
-	Descendants bool            `json:"descendants,omitempty" doc:"Also revoke all that it has authorised, and so on."`
-	Since       units.Timestamp `json:"since,omitzero" doc:"Only what it has authorised at this time or later."`
+	Force       bool            `json:"force,omitempty" doc:"Even if this locks out you or a majority of the nodes."`
+	Descendants bool            `json:"descendants,omitempty" doc:"Also revoke all that it authorized, recursively."`
+	Since       units.Timestamp `json:"since,omitzero" doc:"Only credentials authorized at or after this time."`
 	DryRun      bool            `json:"dry_run,omitempty" doc:"Only show what would happen."`
 }
 

@@ -23,19 +23,22 @@ func scheduleCalls() []api.Call {
 	return []api.Call{
 		jsonCall(pool.schedule, api.Call{Name: "scheduleRecord", Method: "POST",
 			Keeps: apierror.KeepsRecords | apierror.KeepsAudit, Path: "/v1/topics/{topic}/scheduled",
-			Right: "publish", Quota: "publish", Summary: "Publish a record later", Body: api.JSON(recordjson.Fields{}),
+			Right: "publish", Quota: "publish", Summary: "Schedule a record for later delivery",
+			Body: api.JSON(recordjson.Fields{}),
 			Params: []api.Param{{Name: "due", Required: true, Doc: "A delay such as 10m or 7d, or a time."},
 				api.IdempotencyParam},
 			Example: api.Example{Path: "/v1/topics/orders/scheduled?due=1h", Body: `{"body":"reminder"}`}}),
 		jsonCall(listScheduled, api.Call{Name: "listScheduled", Method: "GET", Keeps: apierror.KeepsMemory,
 			Path:  "/v1/scheduled",
 			Right: api.Filtered, Summary: "List your scheduled records",
-			Params: []api.Param{{Name: "all", Type: api.Boolean, Doc: "Of all publishers; it needs admin."},
+			Params: []api.Param{{Name: "all", Type: api.Boolean, Doc: "List the records of all publishers. Requires the " +
+				"admin permission."},
 				pageParam, limitParam}}),
 		jsonCall(cancelScheduled, api.Call{Name: "cancelScheduled", Method: "DELETE", Keeps: apierror.KeepsChange,
 			Path:  "/v1/scheduled/{id}",
-			Right: api.Filtered, Summary: "Cancel a scheduled record; that of another publisher needs admin",
-			Params:  []api.Param{{Name: "id", In: "path", Type: api.Integer, Required: true, Doc: "From the list."}},
+			Right: api.Filtered, Summary: "Cancel a scheduled record; another publisher's record requires the admin permission",
+			Params: []api.Param{{Name: "id", In: "path", Type: api.Integer, Required: true, Doc: "The record ID, as " +
+				"returned by the list of scheduled records."}},
 			Example: api.Example{Path: "/v1/scheduled/0"}}),
 	}
 }

@@ -13,14 +13,14 @@ func storageCalls() []api.Call {
 	return []api.Call{
 		jsonCall(getStorage, api.Call{Name: "getStorage", Method: "GET", Keeps: apierror.KeepsMemory, Path: path,
 			Right:   "observe",
-			Summary: "Show the disk, the scrub and the segments of this node", Params: []api.Param{pageParam, limitParam}}),
+			Summary: "Show this node's disk usage, scrub progress and segments", Params: []api.Param{pageParam, limitParam}}),
 		jsonCall(listExtents, api.Call{Name: "listExtents", Method: "GET", Keeps: apierror.KeepsMemory,
 			Path: segment + "/extents", Right: "observe",
-			Summary: "List what a segment holds of each partition", Params: []api.Param{pageParam, limitParam},
+			Summary: "List a segment's contents by partition", Params: []api.Param{pageParam, limitParam},
 			Example: api.Example{Path: example + "/extents"}}),
 		jsonCall(verifySegment, api.Call{Name: "verifySegment", Method: "POST", Keeps: apierror.KeepsChange,
 			Path:  segment + "/verify",
-			Right: "admin", Summary: "Read and check a sealed segment now; the field error names any damage",
+			Right: "admin", Summary: "Verify a sealed segment now; the error field reports any corruption",
 			Params:  []api.Param{{Name: "bytes_per_second", Type: api.Integer, Doc: "Default: no limit."}},
 			Example: api.Example{Path: example + "/verify"}}),
 		jsonCall(startScrub, api.Call{Name: "startScrub", Method: "POST", Keeps: apierror.KeepsChange, Path: path + "/scrub",
@@ -28,13 +28,13 @@ func storageCalls() []api.Call {
 			Summary: "Check all sealed segments in the background"}),
 		jsonCall(startErase, api.Call{Name: "startErase", Method: "POST", Keeps: apierror.KeepsChange, Path: path + "/erase",
 			Right:   "admin",
-			Summary: "Take deleted and expired records off the disks of all nodes, in the background"}),
+			Summary: "Erase deleted and expired records from the disks of all nodes, in the background"}),
 	}
 }
 
 type storagePage struct {
 	protocol.StorageInfo
-	Next string `json:"next,omitempty" doc:"For the parameter page, if there are more segments."`
+	Next string `json:"next,omitempty" doc:"The value for the page parameter, if there are more segments."`
 }
 
 func getStorage(r *api.Request) (none storagePage, err error) {
@@ -73,7 +73,7 @@ func startScrub(r *api.Request) (protocol.ScrubInfo, error) {
 }
 
 type erasure struct {
-	Index uint64 `json:"index" doc:"A member of the cluster is done when its figure erased has reached this."`
+	Index uint64 `json:"index" doc:"A cluster member has finished when its erased field reaches this index."`
 }
 
 func startErase(r *api.Request) (erasure, error) {

@@ -10,13 +10,13 @@ func transactionCalls() []api.Call {
 	return []api.Call{
 		jsonCall(listTransactions, api.Call{Name: "listTransactions", Method: "GET", Keeps: apierror.KeepsMemory,
 			Path:  "/v1/transactions",
-			Right: api.Filtered, Summary: "List the open transactions of Kafka producers: yours, or with observe all",
-			Params: []api.Param{{Name: "topic", Doc: "Only those with records in this topic."}, pageParam}}),
+			Right: api.Filtered, Summary: "List your open Kafka transactions, or all of them with the observe permission",
+			Params: []api.Param{{Name: "topic", Doc: "List only transactions with records in this topic."}, pageParam}}),
 		jsonCall(abortTransaction, api.Call{Name: "abortTransaction", Method: "DELETE", Keeps: apierror.KeepsChange,
 			Path:  "/v1/transactions/{id}",
 			Right: "admin", Summary: "Abort an open transaction",
-			Params: []api.Param{{Name: "id", In: "path", Required: true, Doc: "The transactional id."},
-				{Name: "identity", Doc: "Its owner, if several identities use the id."}},
+			Params: []api.Param{{Name: "id", In: "path", Required: true, Doc: "The transactional ID."},
+				{Name: "identity", Doc: "The transaction's owner, if several identities use the ID."}},
 			Example: api.Example{Path: "/v1/transactions/orders-1"}}),
 	}
 }

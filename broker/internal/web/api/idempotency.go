@@ -7,7 +7,7 @@ import (
 
 // IdempotencyParam is the header that Request.IdempotencyKey reads.
 var IdempotencyParam = Param{Name: "Idempotency-Key", In: "header",
-	Doc: "A repeat of the request with this key stores nothing again, for ten minutes."}
+	Doc: "Deduplicates the request: for ten minutes, a retry with the same key stores nothing again."}
 
 // IdempotencyKey returns the key of a request, or "" if it has none.
 func (r *Request) IdempotencyKey() (string, error) {

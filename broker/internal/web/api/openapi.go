@@ -64,8 +64,9 @@ func Document(calls []Call) ([]byte, error) {
 
 	return json.Marshal(document{
 		"openapi": "3.1.0",
-		"info": object{"title": "Waxwing", "version": "1", "description": "The client certificate is the account. " +
-			"The schema of NDJSON describes one line, and that of an event stream the data of one event."},
+		"info": object{"title": "Waxwing", "version": "1", "description": "Clients authenticate with mutual TLS (mTLS): " +
+			"the client certificate is the account. An NDJSON schema describes one line, and an event stream schema " +
+			"describes the data of one event."},
 		"security": []object{{"certificate": []string{}}},
 		"tags":     tags,
 		"paths":    paths,
@@ -85,7 +86,7 @@ func (c *Call) operation(components *schemas) object {
 	}
 	if c.Partial != nil {
 		responses[strconv.Itoa(StatusPartial)] = object{"content": c.Partial.describe(components),
-			"description": "Some items have failed. The body has the result of each."}
+			"description": "Some items failed. The body contains the result of each item."}
 	}
 
 	o := object{"operationId": c.Name, "summary": c.Summary, "tags": []string{c.Tag}, "x-right": c.Right,

@@ -8,7 +8,7 @@ import (
 )
 
 var errCrossOrigin = apierror.New(protocol.CodeDenied,
-	"a browser sent this request for another website, which may only link to the web page")
+	"a browser sent this request for another website, which may only link to the web UI")
 
 // refusesOrigin reports whether a browser has sent the request on behalf of another website. Only following a link to a
 // web page is allowed. Reads are refused, too. The website could not see the answer, but it could time it: a read with

@@ -17,9 +17,9 @@ type Problem struct {
 	Status        int    `json:"status"`
 	Detail        string `json:"detail" doc:"What happened, and what to do next."`
 	Code          string `json:"code" doc:"A stable name from docs/reference/errors.md."`
-	Outcome       string `json:"outcome,omitempty" enum:"rejected,unknown" doc:"Of a write."`
+	Outcome       string `json:"outcome,omitempty" enum:"rejected,unknown" doc:"The outcome of a write."`
 	Retryable     bool   `json:"retryable" doc:"The same request may succeed after a pause."`
-	Rule          string `json:"rule,omitempty" doc:"The rule that denies; missing if no rule matches."`
+	Rule          string `json:"rule,omitempty" doc:"The rule that denied the request; omitted if no rule matches."`
 	Line          int    `json:"line,omitempty" doc:"The line of that rule in the policy."`
 	PolicyVersion uint64 `json:"policy_version,omitempty"`
 }

@@ -100,7 +100,7 @@ func (s *schemas) special(t reflect.Type) *schema {
 	case *recordjson.Text:
 		return orNull(s.of(""))
 	case *recordjson.EventTime:
-		return s.ref("EventTime", &schema{Description: "A response has a number only outside the years 0 to 9999.",
+		return s.ref("EventTime", &schema{Description: "Responses use a number only for times outside the years 0 to 9999.",
 			AnyOf: []*schema{s.ref("Time", s.of(time.Time{})), s.ref("UnixMilliseconds", s.of(int64(0)))}})
 	case *protocol.HeaderFilter:
 		return s.of(recordjson.Header{})

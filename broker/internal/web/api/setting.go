@@ -76,6 +76,6 @@ func describeSetting(v setting.Value) string {
 	addIf(v.Default != "", "Default: "+v.Default+".")
 	addIf(v.Limit, "0 means no limit.")
 	addIf(v.Max != 0 && isDuration(v), fmt.Sprintf("At most %v.", time.Duration(v.Max)))
-	addIf(v.Fixed, "It cannot change.")
+	addIf(v.Fixed, "It cannot be changed.")
 	return strings.Join(sentences, " ")
 }

@@ -51,7 +51,7 @@ func loadGroups(req *pageRequest) (any, error) {
 
 	p.Trouble = protocol.TroubleKind(req.Query("trouble"))
 	if p.Trouble != "" && !slices.Contains(protocol.TroubleKinds(), p.Trouble) {
-		return nil, apierror.Invalid("groups cannot be filtered by the trouble %.40q; use one of %q",
+		return nil, apierror.Invalid("groups cannot be filtered by the health issue %.40q; use one of %q",
 			p.Trouble, protocol.TroubleKinds())
 	}
 

@@ -159,7 +159,7 @@ func newOverview(req *pageRequest) *overviewPage {
 func nodeWarning(m *protocol.MemberInfo) string {
 	switch f := &m.NodeFigures; {
 	case m.Error != "":
-		return "No answer"
+		return "No response"
 	case f.Leader == "":
 		return "No leader"
 	case f.DiskFree < f.DiskGuard:
@@ -169,7 +169,7 @@ func nodeWarning(m *protocol.MemberInfo) string {
 	case f.SlowDisk:
 		return "Slow disk"
 	case f.BreakingLinks != "":
-		return "Links break"
+		return "Unstable links"
 	case f.RenewalError != "":
 		return "No renewal"
 	case f.ReloadError != "":
@@ -181,7 +181,7 @@ func nodeWarning(m *protocol.MemberInfo) string {
 	case f.PolicyWarning != "":
 		return "Policy not applied"
 	case f.Tier != nil && f.Tier.Error != "":
-		return "Tier fails"
+		return "Tiered storage failing"
 	case f.ToFetch > 0 || f.Lag > behindEntries || f.LagMs >= protocol.NodeLagMax.Milliseconds():
 		return "Catching up"
 	}

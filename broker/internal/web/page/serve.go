@@ -114,7 +114,7 @@ func serveFile(w http.ResponseWriter, r *api.Request) error {
 	name := r.PathValue("file")
 	content, err := files.ReadFile("static/" + name)
 	if err != nil {
-		return notFound("the page has no such file")
+		return notFound("the web UI has no such file")
 	}
 	setSecurityHeaders(w.Header())
 	w.Header().Set("Cache-Control", "no-cache")

@@ -23,12 +23,13 @@ func publishCall() api.Call {
 		Summary: "Publish the body as one record, a CloudEvent, or one record for each line",
 		Params: []api.Param{
 			api.IdempotencyParam,
-			header(headerKey, "The key of the record. It chooses the partition."),
+			header(headerKey, "The record key, which determines the partition."),
 			header(headerKeyBase64, "The key in base64."),
 			header(headerHeaders, `Headers of the record, as {"NAME":"VALUE"}. Waxwing-Header-NAME sets a single one.`),
 			header(headerEventTime, "When the event happened: RFC 3339, or Unix milliseconds."),
-			{Name: headerTTL, In: "header", Type: api.Duration, Doc: "How long the record is delivered."},
-			{Name: headerPartition, In: "header", Type: api.Integer, Doc: "The partition, whatever the key says."},
+			{Name: headerTTL, In: "header", Type: api.Duration, Doc: "The record's time to live, after which it is " +
+				"no longer delivered."},
+			{Name: headerPartition, In: "header", Type: api.Integer, Doc: "The partition to publish to, regardless of the key."},
 		},
 		Body:    api.Content{"*/*": nil, mediaCloudEvent: nil, api.MediaNDJSON: RecordLine{}},
 		Answer:  api.Content{api.MediaJSON: Ack{}, api.MediaNDJSON: result},
@@ -51,9 +52,10 @@ func readCall() api.Call {
 			{Name: "key", Doc: "Return only records with this key."},
 			{Name: "header", Doc: "Return only records with this header: NAME=VALUE, or NAME for any value. Repeatable."},
 			{Name: "text", Doc: "Return only records whose body contains this text. It is case-sensitive."},
-			{Name: "until", Doc: "End after the records of this time, or of an age such as 2h."},
+			{Name: "until", Doc: "End after the records up to this time, or an age such as 2h."},
 			{Name: "progress", Type: api.Boolean, Doc: "Send a progress event with a cursor about once a second."},
-			{Name: "cursor", Doc: "Continue an earlier read. Even if it is empty, the last line has the next cursor."},
+			{Name: "cursor", Doc: "Continue an earlier read. The last line of the response contains the next cursor, even if " +
+				"there are no records."},
 			{Name: headerLastEventID, In: "header", Doc: "Continue an event stream after this event."},
 		},
 		Answer:  api.Content{api.MediaNDJSON: line, api.MediaEvents: line},
@@ -74,13 +76,13 @@ type Ack struct {
 	Partition uint32 `json:"partition"`
 	Offset    int64  `json:"offset"`
 	Time      string `json:"time" format:"date-time"`
-	Duplicate bool   `json:"duplicate" doc:"An earlier request with the same Idempotency-Key has stored it."`
+	Duplicate bool   `json:"duplicate" doc:"An earlier request with the same Idempotency-Key stored the record."`
 }
 
 // FailedLine answers a line that is rejected, or whose outcome is unknown.
 type FailedLine struct {
 	Line     int         `json:"line"`
-	LastLine int         `json:"last_line,omitempty" doc:"The error also holds for all lines up to this one."`
+	LastLine int         `json:"last_line,omitempty" doc:"The error also applies to all lines up to this one."`
 	Error    api.Problem `json:"error"`
 }
 

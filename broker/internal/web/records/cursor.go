@@ -152,7 +152,7 @@ func (c *cursor) parse(r *api.Request, token string) (list []protocol.Cursor, er
 		// A client can forge a token. Demanding a strictly ascending order keeps it from naming a partition twice.
 		outOfOrder := p.Incarnation == last.Incarnation && p.Partition <= last.Partition
 		if !ok || len(b) > cursorBytesMax || outOfOrder {
-			return nil, apierror.Invalid("the cursor or event id is damaged; send it as you got it")
+			return nil, apierror.Invalid("the cursor or event id is corrupt; send it back unchanged")
 		}
 		list = append(list, p)
 		last = p

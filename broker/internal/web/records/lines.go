@@ -172,7 +172,7 @@ func (c *chunk) decode(d *recordjson.Decoder, text []byte) (*recordjson.Line, *a
 	case err != nil:
 		return nil, badRecord(c.caller, err)
 	case line.Expect >= 0:
-		return nil, apierror.Invalid("expect_offset needs the command line or the Go client")
+		return nil, apierror.Invalid("expect_offset requires the CLI or the Go client")
 	}
 	return line, nil
 }

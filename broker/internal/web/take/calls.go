@@ -14,7 +14,7 @@ func Calls() []api.Call {
 		Right: "consume", Quota: "read",
 		Summary: "Lease records of a consumer group",
 		Params: []api.Param{
-			{Name: "max", Type: api.Integer, Doc: "The most records to return, from 1 (default) to 1000."},
+			{Name: "max", Type: api.Integer, Doc: "The maximum number of records to return, from 1 (default) to 1000."},
 			{Name: "wait", Type: api.Duration, Doc: "How long to wait for the first record, from 0s (default) to 1m."},
 		},
 		Answer:  api.JSON(Taken{}),

@@ -22,9 +22,9 @@ type Settlements struct {
 // Settlement says what to do with one lease.
 type Settlement struct {
 	Lease  string `json:"lease" doc:"The token from take."`
-	Action string `json:"action" enum:"ack,nack,extend,reject,release,postpone" doc:"The last two use up no attempt."`
+	Action string `json:"action" enum:"ack,nack,extend,reject,release,postpone" doc:"The last two are not attempts."`
 	Delay  string `json:"delay,omitempty" doc:"Until redelivery, like 30s. Postpone needs it. Nack defaults to back-off."`
-	Reason string `json:"reason,omitempty" doc:"For nack, postpone and reject. Beyond 512 bytes, its middle is cut out."`
+	Reason string `json:"reason,omitempty" doc:"For nack, postpone and reject. Shortened in the middle beyond 512 bytes."`
 }
 
 // Settled is the answer of settle.

@@ -59,7 +59,7 @@ class AsyncClient(BaseClient):
     async def health(self, timeout: Duration = 2) -> Health:
         """Checks within `timeout` seconds that the client reaches a cluster with a majority, for a readiness probe.
 
-        It connects if necessary, needs no right, and returns a failure instead of raising it.
+        It connects if necessary, needs no permission, and returns a failure instead of raising it.
         """
         timeout = seconds("timeout", timeout)
         try:
@@ -173,11 +173,11 @@ class AsyncClient(BaseClient):
             return await _run(core, core.singles.schedule(record, when, idempotency_key))
 
     def list_scheduled(self, *, all: bool = False) -> AsyncIterator[ScheduledRecord]:
-        """Iterates over the waiting records of this identity. Those of `all` identities need the right "admin"."""
+        """Iterates over this identity's scheduled records. Listing `all` identities needs the "admin" permission."""
         return self._list(_listing.ScheduledRecords(all))
 
     async def cancel_scheduled(self, id: int) -> None:
-        """Removes a waiting record. NotFoundError says that it was published or cancelled before."""
+        """Removes a scheduled record. NotFoundError says that it was published or canceled before."""
         core = self._core()
         await _run(core, _manage.cancel_scheduled(core.engine, id))
 
@@ -188,7 +188,7 @@ class AsyncClient(BaseClient):
     async def consume(
         self, group: str, handler: Callable[[Delivery], object], **options: Unpack[ConsumeOptions]
     ) -> None:
-        """Calls the handler for the records of a group, until the task is cancelled, or the client is closed.
+        """Calls the handler for the records of a group, until the task is canceled, or the client is closed.
 
         If the handler returns, the record is acknowledged. If it raises, it comes again; see Retry, Postpone, Reject.
         An async handler runs in this event loop, and any other in threads.
@@ -221,7 +221,7 @@ class AsyncClient(BaseClient):
         handler: Callable[[Request], Awaitable[Data | Response] | Data | Response],
         **options: Unpack[WorkerOptions],
     ) -> None:
-        """Answers requests with what the handler returns. It runs and stops like `consume`."""
+        """Responds to requests with what the handler returns. It runs and stops like `consume`."""
         await Responder(self._core().engine, pattern, options).run_async(handler)
 
     async def create_topic(self, name: str, *, exist_ok: bool = False, **settings: Unpack[TopicSettings]) -> TopicInfo:
@@ -237,7 +237,7 @@ class AsyncClient(BaseClient):
         return await _run(core, _manage.describe_topic(core.engine, name))
 
     def list_topics(self, pattern: str = ">") -> AsyncIterator[TopicInfo]:
-        """Iterates over the matching topics on which the client has any right, by name."""
+        """Iterates over the matching topics on which the client has any permission, by name."""
         return self._list(_listing.Topics(pattern))
 
     async def alter_topic(self, name: str, **settings: Unpack[TopicSettings]) -> TopicInfo:

@@ -56,7 +56,7 @@ class Client(BaseClient):
     def health(self, timeout: Duration = 2) -> Health:
         """Checks within `timeout` seconds that the client reaches a cluster with a majority, for a readiness probe.
 
-        It connects if necessary, needs no right, and returns a failure instead of raising it.
+        It connects if necessary, needs no permission, and returns a failure instead of raising it.
         """
         timeout = seconds("timeout", timeout)
         try:
@@ -166,11 +166,11 @@ class Client(BaseClient):
             return _run(core, core.singles.schedule(record, when, idempotency_key))
 
     def list_scheduled(self, *, all: bool = False) -> Iterator[ScheduledRecord]:
-        """Iterates over the waiting records of this identity. Those of `all` identities need the right "admin"."""
+        """Iterates over this identity's scheduled records. Listing `all` identities needs the "admin" permission."""
         return self._list(_listing.ScheduledRecords(all))
 
     def cancel_scheduled(self, id: int) -> None:
-        """Removes a waiting record. NotFoundError says that it was published or cancelled before."""
+        """Removes a scheduled record. NotFoundError says that it was published or canceled before."""
         core = self._core()
         _run(core, _manage.cancel_scheduled(core.engine, id))
 
@@ -217,7 +217,7 @@ class Client(BaseClient):
     def respond(
         self, pattern: str, handler: Callable[[Request], Data | Response], **options: Unpack[WorkerOptions]
     ) -> None:
-        """Answers requests with what the handler returns. It runs and stops like `consume`."""
+        """Responds to requests with what the handler returns. It runs and stops like `consume`."""
         Responder(self._core().engine, pattern, options).run(handler)
 
     def create_topic(self, name: str, *, exist_ok: bool = False, **settings: Unpack[TopicSettings]) -> TopicInfo:
@@ -233,7 +233,7 @@ class Client(BaseClient):
         return _run(core, _manage.describe_topic(core.engine, name))
 
     def list_topics(self, pattern: str = ">") -> Iterator[TopicInfo]:
-        """Iterates over the matching topics on which the client has any right, by name."""
+        """Iterates over the matching topics on which the client has any permission, by name."""
         return self._list(_listing.Topics(pattern))
 
     def alter_topic(self, name: str, **settings: Unpack[TopicSettings]) -> TopicInfo:

@@ -22,7 +22,7 @@ Server = tuple[str, int]
 
 
 class Options(TypedDict, total=False):
-    """A missing option comes from the WAXWING_ variables, or else from the context of the command line."""
+    """A missing option comes from the WAXWING_ variables, or else from the CLI's context."""
 
     servers: str | Sequence[str]
     cert: Pem
@@ -45,7 +45,7 @@ class Options(TypedDict, total=False):
     Turn it off if secrets share a partition with data that an attacker chooses (see SECURITY.md).
     """
     worker: bool
-    """The client publishes for a worker that gets its jobs from another client; False by default.
+    """The client publishes for a worker that gets its records from another client; False by default.
 
     It may then fill a queue that its identity may consume to twice the limit, and gets `limit` beyond that.
     """

@@ -99,7 +99,7 @@ class Settlement:
             return copy.copy(self._error)
 
         fetcher = self._fetcher
-        why = "the consumer has closed without an answer" if fetcher.ended else fetcher.engine.problem
+        why = "the consumer has closed without a response" if fetcher.ended else fetcher.engine.problem
         return unknown(self._what(), fetcher.error or why)
 
 
@@ -508,7 +508,7 @@ class AsyncConsumer(BaseConsumer):
         return self._opening
 
     async def fetch(self, count: int, wait: Duration = 30) -> list[Job]:
-        """As `Consumer.fetch`. A cancelled call takes no record."""
+        """As `Consumer.fetch`. A canceled call takes no record."""
         seconds = _wait_seconds(wait)
         self._open()
         with self._fetching(count) as (fetch, jobs):

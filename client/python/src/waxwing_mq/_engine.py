@@ -80,7 +80,7 @@ class Engine:
         self.streams: dict[int, OpenStream] = {}
         self.stream_ids = itertools.count(1)
         self.changed = Signal()
-        self.problem = "no broker has answered"  # The explanation that a call gives if it times out.
+        self.problem = "no broker has responded"  # The explanation that a call gives if it times out.
         self.refusal: RefusedError | None = None  # Why dialing has stopped. The next call starts it again.
 
         self.frame_bytes = self.record_bytes = self.batch_bytes = 0  # The broker's limits, from WELCOME.
@@ -325,7 +325,7 @@ class Engine:
 
         self.connection = connection
         self._connected_at = monotonic()
-        self.problem = "the broker has not answered"
+        self.problem = "the broker has not responded"
         log.info("connected to %s as %s", connection.session.node, connection.session.identity)
         self._outage.end(connection.session.node)
 
@@ -477,7 +477,7 @@ class Engine:
             if write and (answer is None or answer.unknown):
                 uncertain = True
             if uncertain and once:
-                raise unknown(what, connection.ended or "no answer in time")
+                raise unknown(what, connection.ended or "no response in time")
 
             # Closing the client cuts the pause short.
             await self.changed.wait(lambda: self.closed, min(retry_pause(failures, last), deadline - monotonic()))

@@ -410,7 +410,7 @@ class Member(Worker[Delivery]):
     async def leave(self) -> None:
         self._release_interrupted()
         if not await self.signal.wait(lambda: self.ended or not (self._outbox or self._in_flight), LEAVE_SECONDS):
-            log.warning("%s: the broker has not answered, so handled records may be delivered again", self.what)
+            log.warning("%s: the broker has not responded, so handled records may be delivered again", self.what)
 
         if connection := self.connection:
             unsubscribe_fields = self.unsubscribe_fields()

@@ -72,7 +72,7 @@ class Watchdog:
 
 
 class Pending[T]:
-    """Work that runs in the engine's thread. Call `result`, or await it. Cancelling the waiter cancels the work.
+    """Work that runs in the engine's thread. Call `result`, or await it. Canceling the waiter cancels the work.
 
     It replaces concurrent.futures.Future, whose locks do not work between a greenlet and a real thread.
     """

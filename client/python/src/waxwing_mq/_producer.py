@@ -114,7 +114,7 @@ class Batch:
 
 
 class Receipt:
-    """The outcome of a record that was sent. Await it, or call `result`. Cancelling does not take the record back."""
+    """The outcome of a record that was sent. Await it, or call `result`. Canceling does not take the record back."""
 
     __slots__ = ("_batch", "_index", "_producer")
 

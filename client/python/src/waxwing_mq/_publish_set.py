@@ -164,7 +164,7 @@ class AsyncPublishSet(BasePublishSet):
         event_time: datetime | None = None,
         partition: int | None = None,
     ) -> int:
-        """As `PublishSet.add`. A cancelled call adds nothing."""
+        """As `PublishSet.add`. A canceled call adds nothing."""
         self._core.producer.check_process()
         try:
             receipt = await self._send(
@@ -176,7 +176,7 @@ class AsyncPublishSet(BasePublishSet):
         return self._keep(topic, receipt)
 
     async def wait(self) -> None:
-        """As `PublishSet.wait`. Cancelling it takes no record back."""
+        """As `PublishSet.wait`. Canceling it takes no record back."""
         added, entries = self._so_far()
         stalled = None
         try:

@@ -276,7 +276,7 @@ class Subscription:
 
 
 class AsyncSubscription:
-    """A Subscription for asyncio. It starts with `async with` or `await`. A cancelled read takes no message."""
+    """A Subscription for asyncio. It starts with `async with` or `await`. A canceled read takes no message."""
 
     def __init__(self, feed: Feed, client: object) -> None:
         self._feed = feed

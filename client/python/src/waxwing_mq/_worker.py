@@ -300,7 +300,7 @@ class Worker[Job: Message | Request](Stream):
             return
 
         cause = None if task.cancelled() else task.exception()
-        self._die(cause or ClosedError(f"{self.what}: its task was cancelled; cancel only the task that has called it"))
+        self._die(cause or ClosedError(f"{self.what}: its task was canceled; cancel only the task that has called it"))
 
     def _die(self, error: BaseException) -> None:
         """Ends a worker that has lost a slot outside its handler. Otherwise it would look alive, and do nothing."""

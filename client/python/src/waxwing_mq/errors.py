@@ -47,7 +47,7 @@ class ConflictError(RejectedError):
 
 
 class NoRespondersError(RejectedError):
-    """Nobody answers requests on this topic."""
+    """No responder is registered for this topic."""
 
 
 class UnavailableError(RejectedError):

@@ -274,7 +274,7 @@ class Delivery(Message):
     """A record that a member of a group holds."""
 
     lease_lost = False
-    """Another member may get the record. An async handler is then cancelled; a blocking one should look here."""
+    """Another member may get the record. An async handler is then canceled; a blocking one should look here."""
 
     @property
     def attempt(self) -> int:
@@ -328,7 +328,7 @@ class Request(Content):
 
 
 class Reply(Content):
-    """The reply to a request. `responder` is the verified identity that has answered."""
+    """The reply to a request. `responder` is the verified identity that responded."""
 
     def __init__(self, responder: str, record: Any) -> None:
         self.responder = responder

@@ -16,7 +16,7 @@ from ._process import restarted_default_clients
 
 
 class Broker:
-    """Runs 'waxwing dev' in a temporary folder. The program is $WAXWING_BINARY, or else 'waxwing' on the PATH."""
+    """Runs 'waxwing dev' in a temporary directory. The program is $WAXWING_BINARY, or 'waxwing' on the PATH."""
 
     def __init__(self, nodes: int = 1, timeout: float = 120) -> None:
         if not (binary := shutil.which(os.environ.get("WAXWING_BINARY") or "waxwing")):
@@ -44,7 +44,7 @@ class Broker:
 
         self.options = Options(servers=ready["servers"], cert=ready["cert"], key=ready["key"], ca=ready["ca"])
         self.env = {f"WAXWING_{name.upper()}": ready[name] for name in ("cert", "key", "ca")}
-        """The variables with which clients and the command line reach this broker, whatever the user's context is."""
+        """The variables with which clients and the CLI reach this broker, whatever the user's context is."""
         self.env |= {"WAXWING_SERVER": ",".join(ready["servers"]), "WAXWING_CONFIG_DIR": str(self.dir)}
         self.env |= {f"WAXWING_{name}": "" for name in ("CONTEXT", "SERVER_NAME", "SERVER_TRUST_DOMAIN")}
         self.nodes: list[dict[str, Any]] = ready["nodes"]

@@ -1,4 +1,4 @@
-"""Runs the integration tests that kombu has for all its transports, unchanged. The guide lists those that must fail."""
+"""Runs kombu's integration tests for all transports, unchanged. The reference lists those that must fail."""
 
 import inspect
 import re
@@ -13,7 +13,6 @@ from importlib import metadata, util
 from pathlib import Path
 
 import pytest
-from deployment import GUIDE
 from kombu.connection import Connection
 from support import PATIENCE
 
@@ -52,8 +51,10 @@ def load_tests() -> dict[str, Callable[..., None]]:
 
 TESTS = load_tests()
 
-# A row of the guide's table has a test, and a part of the traceback with which it fails.
-FAILURES = dict(re.findall(r"^\| `(\w+\.test_\w+)` \| `(.+?)` \|", GUIDE.read_text(), re.MULTILINE))
+REFERENCE = Path(__file__).parents[4] / "docs/reference/celery.md"
+
+# A row of the reference's table has a test, and a part of the traceback with which it fails.
+FAILURES = dict(re.findall(r"^\| `(\w+\.test_\w+)` \| `(.+?)` \|", REFERENCE.read_text(), re.MULTILINE))
 
 
 def run_once(test: Callable[..., None], broker: Broker) -> None:
@@ -83,7 +84,7 @@ def test_passes(name: str, waxwing_broker: Broker) -> None:
 
 
 @pytest.mark.parametrize("name", FAILURES)
-def test_fails_as_the_guide_says(name: str, waxwing_broker: Broker) -> None:
+def test_fails_as_the_reference_says(name: str, waxwing_broker: Broker) -> None:
     test = TESTS[name]
     with pytest.raises(Exception) as failure:
         run_once(test, waxwing_broker)
@@ -91,5 +92,5 @@ def test_fails_as_the_guide_says(name: str, waxwing_broker: Broker) -> None:
     assert FAILURES[name] in "".join(traceback.format_exception(failure.value))
 
 
-def test_the_guide_counts_them() -> None:
-    assert f"{len(TESTS) - len(FAILURES)} of these {len(TESTS)} tests pass" in GUIDE.read_text()
+def test_the_reference_counts_them() -> None:
+    assert f"{len(TESTS) - len(FAILURES)} of these {len(TESTS)} tests pass" in REFERENCE.read_text()

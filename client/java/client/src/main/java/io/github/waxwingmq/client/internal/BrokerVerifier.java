@@ -23,7 +23,7 @@ import java.util.regex.Matcher;
 import java.util.regex.Pattern;
 import java.util.stream.Collectors;
 
-/** Checks a broker's certificate by the rules in SECURITY.md: chain, usage, host name, role and trust domain. */
+/** Checks a broker's chain, key usage, host name, role and trust domain; see docs/reference/security.md. */
 public final class BrokerVerifier {
     private static final Pattern BROKER_ID = Pattern.compile("spiffe://([a-z0-9._-]+)/broker/(?!\\.\\.?$)[\\w.-]+");
     private static final Pattern IP_LITERAL = Pattern.compile("\\d{1,3}(\\.\\d{1,3}){3}|[0-9a-fA-F.]*:[0-9a-fA-F:.]*");

@@ -21,7 +21,7 @@ import org.junit.jupiter.api.extension.ParameterResolver;
  *
  * <p>Each test gets an empty broker of its own, which its {@code BeforeEach} and {@code AfterEach} methods share. If a
  * {@code BeforeAll} method asks for a broker, all tests of the class share that one instead. The same holds for the
- * client. Both are closed afterwards.
+ * client. Both are closed afterward.
  */
 public final class WaxwingExtension implements ParameterResolver, AfterEachCallback, AfterAllCallback {
     private static final ExtensionContext.Namespace NAMESPACE =
