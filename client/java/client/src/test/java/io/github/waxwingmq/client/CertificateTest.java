@@ -24,8 +24,10 @@ import java.security.cert.X509Certificate;
 import java.security.interfaces.RSAPublicKey;
 import java.time.Duration;
 import java.time.Instant;
+import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Base64;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import org.junit.jupiter.api.Test;
@@ -141,6 +143,41 @@ class CertificateTest {
 
         try (WaxwingClient client = withOwnFiles(broker).renew(true).build()) {
             assertThat(client.connect().expires()).isAfter(Certificates.notAfter(expired));
+        }
+    }
+
+    private static Path pkiOf(TestBroker broker) {
+        return Path.of(broker.environment().get("WAXWING_CA")).getParent();
+    }
+
+    /** Follows steps 1 and 2 of docs/runbooks/change-root.md, and returns the new issuing CA. */
+    private static X509Certificate rotate(TestBroker broker, String... flags) throws Exception {
+        Path pki = pkiOf(broker);
+        List<String> command = new ArrayList<>(List.of("pki", "rotate", pki.toString()));
+        command.addAll(List.of(flags));
+        Cli.run(broker, command.toArray(String[]::new));
+
+        Path exported = pki.resolve("next.pem");
+        Cli.run(broker, "pki", "export", pki.toString(), exported.toString(), "--passphrase-file", pki + "/passphrase");
+        Files.move(exported, pki.resolve("issuer.pem"), StandardCopyOption.ATOMIC_MOVE);
+        Cli.signal(broker, "HUP");
+        eventually(() ->
+                assertThat(Cli.run(broker, "pki", "status", pki.toString())).doesNotContain("it issues from"));
+
+        return Pem.certificates(Files.readString(pki.resolve("ca.crt"))).get(0);
+    }
+
+    @Test
+    void aCertificateIsRenewedUnderACaThatIsLimitedToTheBrokersHosts(TestBroker broker) throws Exception {
+        // The CA of each cluster from 'waxwing cluster init' has such name constraints.
+        rotate(broker, "--drop-hosts", "--host", "localhost", "--host", "127.0.0.1", "--host", "::1");
+        String pki = directory.resolve("pki").toString();
+        Cli.run(broker, "cert", "enroll", "me", "--token", createToken(broker, "5s"), "--dir", pki);
+        Instant expiry = Certificates.notAfter(ownCertificate());
+        eventually(() -> assertThat(Instant.now()).isAfter(expiry.plusSeconds(1)));
+
+        try (WaxwingClient client = withOwnFiles(broker).renew(true).build()) {
+            assertThat(client.connect().expires()).isAfter(expiry);
         }
     }
 

@@ -29,4 +29,17 @@ final class Cli {
                 .isZero();
         return output.strip();
     }
+
+    /** Sends a signal, such as "HUP", to a broker of one node. */
+    static void signal(TestBroker broker, String name) throws IOException, InterruptedException {
+        String directory = broker.environment().get("WAXWING_CONFIG_DIR");
+        ProcessHandle node = ProcessHandle.current()
+                .children()
+                .filter(child -> child.info().commandLine().orElse("").contains(directory))
+                .findFirst()
+                .orElseThrow();
+
+        Process kill = new ProcessBuilder("sh", "-c", "kill -" + name + " " + node.pid()).start();
+        assertThat(kill.waitFor()).as("the exit code of kill").isZero();
+    }
 }
