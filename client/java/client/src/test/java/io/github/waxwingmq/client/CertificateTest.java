@@ -181,6 +181,49 @@ class CertificateTest {
         }
     }
 
+    private List<X509Certificate> ownRoots() throws Exception {
+        return Pem.certificates(Files.readString(directory.resolve("pki/roots.crt")));
+    }
+
+    @Test
+    void aRunningHandlerOutlivesItsRootCa(TestBroker broker) throws Exception {
+        CompletableFuture<Delivery> started = new CompletableFuture<>();
+        CountDownLatch proceed = new CountDownLatch(1);
+
+        try (WaxwingClient client =
+                withOwnFiles(broker).enrollmentToken(createToken(broker, "1h")).build()) {
+            Fixtures.fill(client, GroupSettings.defaults().maxDeliver(1), "slow");
+            Worker worker = client.consume("workers", delivery -> {
+                started.complete(delivery);
+                proceed.await();
+            });
+            Delivery delivery = started.join();
+            X509Certificate oldRoot = ownRoots().get(0);
+            Instant oldExpiry = client.connect().expires();
+
+            X509Certificate issuer = rotate(broker, "--root");
+            Cli.run(broker, "cert", "renew");
+            eventually(() -> assertThat(client.connect().expires()).isAfter(oldExpiry));
+            assertThat(ownCertificate().getIssuerX500Principal()).isEqualTo(issuer.getSubjectX500Principal());
+            assertThat(ownRoots()).hasSize(2);
+
+            // Without --force, the command would wait two minutes for idle agents.
+            String pki = pkiOf(broker).toString();
+            eventually(() -> assertThat(Cli.run(broker, "pki", "status", pki)).doesNotContain("its certificate is"));
+            Cli.run(broker, "pki", "retire", pki, "--force");
+            eventually(() -> assertThat(ownRoots()).hasSize(1).doesNotContain(oldRoot));
+
+            assertThat(delivery.isCanceled()).isFalse();
+            proceed.countDown();
+            worker.close();
+        }
+
+        try (WaxwingClient restarted = withOwnFiles(broker).build()) {
+            assertThat(restarted.groups().describe("workers").lag())
+                    .isEqualTo(new GroupInfo.Lag(0, Duration.ZERO, 0, false));
+        }
+    }
+
     @Test
     void anOidcTokenIsExchangedAgainBeforeItsCertificateEnds(TestBroker broker, WaxwingClient admin) throws Exception {
         KeyPairGenerator generator = KeyPairGenerator.getInstance("RSA");
