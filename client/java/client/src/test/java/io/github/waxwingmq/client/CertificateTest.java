@@ -339,4 +339,15 @@ class CertificateTest {
             assertThat(client.connect().identity()).startsWith("spiffe://");
         }
     }
+
+    @Test
+    void laterStartsIgnoreWhatIsLeftOfTheToken(TestBroker broker) throws Exception {
+        // Spring passes the placeholder on once its variable is removed.
+        for (String token : List.of(createToken(broker, "1h"), "${BILLING_TOKEN}", "")) {
+            try (WaxwingClient client =
+                    withOwnFiles(broker).enrollmentToken(token).build()) {
+                assertThat(client.connect().identity()).endsWith("/client/billing");
+            }
+        }
+    }
 }
