@@ -2,6 +2,7 @@ package io.github.waxwingmq.client;
 
 import static io.github.waxwingmq.client.Fixtures.assertFails;
 import static io.github.waxwingmq.client.Fixtures.eventually;
+import static java.nio.charset.StandardCharsets.UTF_16;
 import static java.nio.charset.StandardCharsets.UTF_8;
 import static org.assertj.core.api.Assertions.assertThat;
 
@@ -349,5 +350,39 @@ class CertificateTest {
                 assertThat(client.connect().identity()).endsWith("/client/billing");
             }
         }
+    }
+
+    @Test
+    void pemFromWindowsIsRead(TestBroker broker) throws IOException {
+        List<String> texts = new ArrayList<>();
+        for (String name : List.of("WAXWING_CERT", "WAXWING_KEY", "WAXWING_CA")) {
+            String text = Files.readString(Path.of(broker.environment().get(name)));
+            texts.add("\uFEFF" + text.strip().replace("\n", "\r\n"));
+        }
+
+        try (WaxwingClient client = broker.clientBuilder()
+                .certPem(texts.get(0))
+                .keyPem(texts.get(1))
+                .caPem(texts.get(2))
+                .build()) {
+            assertThat(client.connect().identity()).startsWith("spiffe://");
+        }
+    }
+
+    private String problemWithRoots(TestBroker broker, byte[] content) throws IOException {
+        Path file = Files.write(directory.resolve("roots.crt"), content);
+        try (WaxwingClient client = broker.clientBuilder().caFile(file).build()) {
+            return assertFails(WaxwingException.class, ErrorCode.OPTIONS, client::connect)
+                    .getMessage();
+        }
+    }
+
+    @Test
+    void aCaFileThatIsCutOffOrNotPemNamesItsFault(TestBroker broker) throws IOException {
+        String root = Files.readString(Path.of(broker.environment().get("WAXWING_CA")));
+
+        assertThat(problemWithRoots(broker, (root + root.substring(0, 100)).getBytes(UTF_8)))
+                .contains("roots.crt", "incomplete");
+        assertThat(problemWithRoots(broker, root.getBytes(UTF_16))).contains("roots.crt", "UTF-16");
     }
 }
