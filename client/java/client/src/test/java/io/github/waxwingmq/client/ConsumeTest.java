@@ -8,6 +8,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowableOfType;
 
+import io.github.waxwingmq.client.testing.TestBroker;
 import io.github.waxwingmq.client.testing.WaxwingExtension;
 import java.time.Duration;
 import java.util.List;
@@ -18,6 +19,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.CyclicBarrier;
+import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 
@@ -175,5 +177,36 @@ class ConsumeTest {
                             () -> client.request(OutgoingRecord.to("large").build())))
                     .hasMessageContaining("at most");
         }
+    }
+
+    @Test
+    void aHandlerThatReturnsAtItsInterruptDoesNotAcknowledge(TestBroker broker, WaxwingClient client) throws Exception {
+        fill(client, GroupSettings.defaults().maxDeliver(1), "job");
+        CountDownLatch started = new CountDownLatch(1);
+        CountDownLatch interrupted = new CountDownLatch(1);
+        AtomicBoolean worked = new AtomicBoolean();
+
+        try (Worker worker = client.consume("workers", delivery -> {
+            try {
+                if (started.getCount() > 0) {
+                    started.countDown();
+                    new CountDownLatch(1).await();
+                }
+                worked.set(true);
+            } catch (InterruptedException e) {
+                Thread.currentThread().interrupt();
+                interrupted.countDown();
+            }
+        })) {
+            started.await();
+            Cli.signal(broker, "STOP");
+            interrupted.await();
+            Cli.signal(broker, "CONT");
+
+            eventually(
+                    () -> assertThat(client.groups().describe("workers").lag().records())
+                            .isZero());
+        }
+        assertThat(worked).isTrue();
     }
 }
