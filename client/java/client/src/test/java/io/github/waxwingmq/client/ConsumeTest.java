@@ -209,4 +209,24 @@ class ConsumeTest {
         }
         assertThat(worked).isTrue();
     }
+
+    /** Throws what Java's compiler would refuse, as Kotlin and Scala do. */
+    @SuppressWarnings("unchecked")
+    private static <T extends Throwable> Reply throwUnchecked(Throwable thrown) throws T {
+        throw (T) thrown;
+    }
+
+    @Test
+    void aPlainThrowableFailsItsRecordOrRequest(WaxwingClient client) {
+        fill(client, GroupSettings.defaults().maxDeliver(1), "job");
+
+        try (Worker worker = client.consume("workers", delivery -> throwUnchecked(new Throwable("plain")));
+                Worker responder = client.respond("prices", request -> throwUnchecked(new Throwable("plain")))) {
+            assertFails(
+                    UnknownOutcomeException.class,
+                    ErrorCode.HANDLER_FAILED,
+                    () -> client.request(OutgoingRecord.to("prices").build()));
+            eventually(() -> assertThat(client.groups().listDead("workers")).hasSize(1));
+        }
+    }
 }
