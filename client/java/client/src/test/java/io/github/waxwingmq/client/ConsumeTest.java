@@ -8,9 +8,11 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.assertj.core.api.Assertions.catchThrowableOfType;
 
+import io.github.waxwingmq.client.internal.Threads;
 import io.github.waxwingmq.client.testing.TestBroker;
 import io.github.waxwingmq.client.testing.WaxwingExtension;
 import java.time.Duration;
+import java.time.Instant;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
@@ -19,6 +21,7 @@ import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.CyclicBarrier;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -227,6 +230,42 @@ class ConsumeTest {
                     ErrorCode.HANDLER_FAILED,
                     () -> client.request(OutgoingRecord.to("prices").build()));
             eventually(() -> assertThat(client.groups().listDead("workers")).hasSize(1));
+        }
+    }
+
+    @Test
+    void handlersThatOccupyAllProcessorsDoNotStallTheConnection(WaxwingClient client) throws InterruptedException {
+        int processors = Runtime.getRuntime().availableProcessors();
+        fill(client, GroupSettings.defaults(), "x".repeat(processors).split(""));
+
+        // The next record wakes this virtual thread, which then finds no free carrier.
+        Subscription starved = client.subscribe("t", Start.latest());
+        CompletableFuture<Thread> reader = new CompletableFuture<>();
+        ExecutorService threads = Threads.newHandlerExecutor();
+        threads.execute(() -> {
+            reader.complete(Thread.currentThread());
+            starved.take();
+        });
+        threads.shutdown();
+        eventually(() -> assertThat(reader.join().getState()).isEqualTo(Thread.State.TIMED_WAITING));
+
+        CountDownLatch computing = new CountDownLatch(processors);
+        AtomicBoolean busy = new AtomicBoolean(true);
+        Instant deadline = Instant.now().plusSeconds(40);
+        try (Subscription other = client.subscribe("t", Start.latest());
+                Worker worker = client.consume("workers", WorkerOptions.concurrency(processors), delivery -> {
+                    computing.countDown();
+                    while (busy.get() && Instant.now().isBefore(deadline)) {
+                        Thread.onSpinWait();
+                    }
+                })) {
+            computing.await();
+            for (String body : List.of("1", "2", "3")) {
+                client.publish("t", body);
+                assertThat(other.take().text()).isEqualTo(body);
+            }
+            busy.set(false);
+            assertThat(Instant.now()).isBefore(deadline);
         }
     }
 }
