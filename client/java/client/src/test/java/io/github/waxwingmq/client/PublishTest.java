@@ -132,6 +132,25 @@ class PublishTest {
     }
 
     @Test
+    void aSecondCloseWaitsForTheFirst(TestBroker broker) {
+        WaxwingClient client = broker.clientBuilder().build();
+        client.topics().create("full", TopicSettings.defaults().queue(true).maxRecords(1));
+        client.groups().create("workers", GroupSettings.forTopics("full"));
+        client.publish("full", "fills it");
+        CompletableFuture<Ack> open =
+                client.publishAsync(record("full", "waits").build()).exceptionally(failure -> null);
+
+        Subscription endsFirst = client.subscribe("t", Start.latest());
+        CompletableFuture<Void> first = CompletableFuture.runAsync(() -> client.close(Duration.ofSeconds(2)));
+        assertThat(endsFirst.take()).isNull();
+
+        // The JVM halts when a shutdown hook returns from this call.
+        client.close();
+        assertThat(open).isDone();
+        first.join();
+    }
+
+    @Test
     void closingReportsOnlyFailuresThatWereNotRead(TestBroker broker) {
         WaxwingClient client = broker.clientBuilder().build();
         CompletableFuture<Ack> read =
