@@ -173,7 +173,7 @@ final class FileRenewal implements Renewal {
         List<X509Certificate> roots = new ArrayList<>(present.roots);
         roots.addAll(offered);
         Instant issued = Certificates.notAfter(next).minus(Certificates.lifetime(next));
-        BrokerVerifier.buildChain(chain, roots, issued.plusSeconds(1));
+        checkChain(chain, roots, issued.plusSeconds(1));
 
         // If the clocks disagree, the present certificate is kept until the issuer's clock says that it is ending.
         Instant urgent = Certificates.notAfter(present.leaf())
@@ -182,6 +182,25 @@ final class FileRenewal implements Renewal {
             throw new CertificateException("the new certificate was issued at " + issued
                     + "; correct the clock of the broker or of this machine");
         }
+    }
+
+    /**
+     * Checks the issuer and the leaf separately. Java takes a client's common name for a host name, and would refuse it
+     * under the name constraints of the issuing CA. It does not apply those of a trust anchor.
+     */
+    private static void checkChain(List<X509Certificate> chain, List<X509Certificate> roots, Instant time)
+            throws CertificateException {
+        List<X509Certificate> anchors = new ArrayList<>(roots);
+        for (int i = 1; i < chain.size(); i++) {
+            try {
+                BrokerVerifier.buildChain(chain.subList(i, chain.size()), roots, time);
+                anchors.add(chain.get(i));
+            } catch (CertificateException ignored) {
+                // During a rotation the issuer comes once for each root, and one of them is enough.
+            }
+        }
+
+        BrokerVerifier.buildChain(chain.subList(0, 1), anchors, time);
     }
 
     private static List<X509Certificate> rootsOf(Frames.Issued response) throws GeneralSecurityException {
