@@ -2,6 +2,7 @@ package io.github.waxwingmq.client;
 
 import io.github.waxwingmq.client.internal.Pem;
 import java.io.File;
+import java.nio.file.Files;
 import java.nio.file.Path;
 import java.util.Arrays;
 import java.util.List;
@@ -80,11 +81,13 @@ final class SettingsResolver {
         PemSource key = source("key", builder.key);
         PemSource roots = source("ca", builder.roots);
 
-        EnrollmentToken token = builder.enrollmentToken == null ? null : new EnrollmentToken(builder.enrollmentToken);
+        boolean hasToken = builder.enrollmentToken != null;
+        boolean isEnrolled = certificate.file() != null && Files.exists(certificate.file());
+        EnrollmentToken token = hasToken && !isEnrolled ? new EnrollmentToken(builder.enrollmentToken) : null;
         boolean contextRenews =
                 context.keys().getBoolean("renew") && certificate.toString().equals(context.get("cert"));
-        boolean renew = builder.renew != null ? builder.renew : token != null || contextRenews;
-        if ((renew || token != null) && (certificate.file() == null || key.file() == null || roots.file() == null)) {
+        boolean renew = builder.renew != null ? builder.renew : hasToken || contextRenews;
+        if ((renew || hasToken) && (certificate.file() == null || key.file() == null || roots.file() == null)) {
             throw Settings.invalid(
                     "enrollment and renewal need files for the certificate, key and roots, not PEM text");
         }
