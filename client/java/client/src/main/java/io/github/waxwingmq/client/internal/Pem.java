@@ -15,6 +15,7 @@ import java.util.regex.Pattern;
 public final class Pem {
     private static final Pattern BLOCK =
             Pattern.compile("-----BEGIN ([A-Z0-9 ]+)-----(.*?)-----END \\1-----\\R?", Pattern.DOTALL);
+    private static final Pattern CERTIFICATE_EDGE = Pattern.compile("-----(BEGIN|END) CERTIFICATE-----");
     private static final String CERTIFICATE = "CERTIFICATE";
 
     private Pem() {}
@@ -42,7 +43,7 @@ public final class Pem {
                 .toList();
     }
 
-    /** Returns the certificates of a text. It fails if there is none. */
+    /** Returns the certificates of a text. It fails if there is none, or if one is cut off. */
     public static List<X509Certificate> certificates(String text) throws GeneralSecurityException {
         List<X509Certificate> certificates = new ArrayList<>();
         for (Block block : blocks(text)) {
@@ -51,8 +52,12 @@ public final class Pem {
             }
         }
 
+        // A root that is skipped now would be missing from the file after the next renewal.
+        if (CERTIFICATE_EDGE.matcher(text).results().count() != 2L * certificates.size()) {
+            throw new CertificateException("a PEM certificate in it is incomplete; copy it again");
+        }
         if (certificates.isEmpty()) {
-            throw new CertificateException("it has no PEM certificate");
+            throw new CertificateException("it has no PEM certificate; convert a keystore, DER or UTF-16 to plain PEM");
         }
         return certificates;
     }
