@@ -20,7 +20,8 @@ public class Delivery extends Message {
 
     /**
      * Returns whether the work should end, because another member may get the record. That happens when the lease is
-     * lost, the time limit has passed, or the grace period of a stop has. A handler's thread is also interrupted then.
+     * lost, the time limit has passed, or the grace period of a stop has. A handler's thread is also interrupted then,
+     * and its return no longer acknowledges the record.
      */
     public boolean isCanceled() {
         return canceled;

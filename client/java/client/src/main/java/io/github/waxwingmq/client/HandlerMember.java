@@ -102,7 +102,10 @@ final class HandlerMember extends Member<Delivery> implements Worker {
 
             // A client that is closing refuses some calls of its handlers, which says nothing about the record.
             boolean refused = isStopping() && thrown instanceof WaxwingException e && e.code() == ErrorCode.CLOSED;
-            if (!finish(work, refused ? Verdict.RELEASE : verdict, null)) {
+
+            // A handler may return early when it is canceled, so its return does not show that the work is done.
+            boolean unfinished = refused || (verdict.isAck() && work.delivery.isCanceled());
+            if (!finish(work, unfinished ? Verdict.RELEASE : verdict, null)) {
                 stuck.remove(work);
             }
 

@@ -6,7 +6,7 @@ import org.jspecify.annotations.Nullable;
 final class Work {
     enum Lease {
         HELD,
-        /** The lease may have ended. The work is canceled, but its acknowledgement may still count. */
+        /** The lease may have ended. The work is canceled, but the acknowledgement of a fetched job may still count. */
         UNCERTAIN,
         LOST
     }
