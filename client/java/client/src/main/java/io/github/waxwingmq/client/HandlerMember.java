@@ -83,7 +83,7 @@ final class HandlerMember extends Member<Delivery> implements Worker {
             return null;
         } catch (PostponeException e) {
             return e;
-        } catch (Exception | Error e) {
+        } catch (Throwable e) {
             // A cancellation has its own warning.
             if (!delivery.isCanceled()) {
                 LOG.warn("{}: the handler has failed", describe(delivery), e);

@@ -144,7 +144,7 @@ final class Responder extends Registration implements Worker {
                     .encode();
             return Outbound.of(Kind.ANSWER, task.frame.call(), false, "", record)
                     .withRecordBytes(record.length);
-        } catch (Exception | Error e) {
+        } catch (Throwable e) {
             LOG.warn("{}: the handler has failed", operation, e);
             return failureOf(task, e instanceof RejectException ? String.valueOf(e.getMessage()) : e.toString());
         }
