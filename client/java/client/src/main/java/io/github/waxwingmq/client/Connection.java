@@ -8,7 +8,6 @@ import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.locks.Condition;
 import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 
@@ -45,7 +44,7 @@ final class Connection {
     private final Link link;
     private final TlsSocket socket;
     private final boolean reportsProgress;
-    private final Condition writable;
+    private final LinkLock.Signal writable;
 
     // Guarded by the link's lock.
     private final Map<Long, Pending<?>> pending = new LinkedHashMap<>();
@@ -67,7 +66,7 @@ final class Connection {
         this.limits = greeting.welcome().limits();
         this.acceptsZstd = greeting.welcome().features().contains("zstd");
         this.reportsProgress = greeting.welcome().features().contains("progress");
-        this.writable = link.lock.newCondition();
+        this.writable = link.lock.newSignal();
     }
 
     void start() {
@@ -124,14 +123,14 @@ final class Connection {
     /** Runs a task once when the writer is next free. Work that arrives until then shares its frames. */
     void beforeNextWrite(Runnable task) {
         if (beforeWrite.add(task)) {
-            writable.signal();
+            writable.signalAll();
         }
     }
 
     private void enqueue(long id, Outbound frame) {
         if (ended == null) {
             queue.add(new Queued(id, frame));
-            writable.signal();
+            writable.signalAll();
         }
     }
 
@@ -172,7 +171,7 @@ final class Connection {
 
         ended = reason;
         socket.close();
-        writable.signal();
+        writable.signalAll();
         link.onClosed(this, reason);
 
         // Open requests may have reached the broker.
@@ -185,7 +184,7 @@ final class Connection {
     }
 
     private interface Loop {
-        void run() throws IOException;
+        void run() throws IOException, InterruptedException;
     }
 
     /** Even an Error must close the connection. Otherwise its requests would wait for a thread that is gone. */
@@ -194,7 +193,7 @@ final class Connection {
             loop.run();
         } catch (WaxwingException e) {
             link.locked(() -> close(e));
-        } catch (IOException | RuntimeException | Error e) {
+        } catch (IOException | InterruptedException | RuntimeException | Error e) {
             String text = e instanceof IOException && e.getMessage() != null ? e.getMessage() : e.toString();
             link.locked(() -> close(new WaxwingException(ErrorCode.CONNECTION, text, e)));
         }
@@ -251,7 +250,7 @@ final class Connection {
         }
     }
 
-    private void writeLoop() throws IOException {
+    private void writeLoop() throws IOException, InterruptedException {
         for (List<Queued> frames = takeQueue(); !frames.isEmpty(); frames = takeQueue()) {
             for (Queued queued : frames) {
                 write(queued);
@@ -261,7 +260,7 @@ final class Connection {
     }
 
     /** Waits for frames. The list is empty once the connection has ended. */
-    private List<Queued> takeQueue() {
+    private List<Queued> takeQueue() throws InterruptedException {
         link.lock.lock();
         try {
             while (ended == null) {
@@ -279,7 +278,7 @@ final class Connection {
                     return frames;
                 }
                 if (beforeWrite.isEmpty() && ended == null) {
-                    writable.awaitUninterruptibly();
+                    writable.await();
                 }
             }
             return List.of();

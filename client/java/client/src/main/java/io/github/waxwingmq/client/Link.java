@@ -11,8 +11,6 @@ import java.util.concurrent.Future;
 import java.util.concurrent.ScheduledThreadPoolExecutor;
 import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.locks.Condition;
-import java.util.concurrent.locks.ReentrantLock;
 import java.util.function.Supplier;
 import org.jspecify.annotations.Nullable;
 import org.slf4j.Logger;
@@ -50,7 +48,7 @@ final class Link {
         void cancel();
     }
 
-    final ReentrantLock lock = new ReentrantLock();
+    final LinkLock lock = new LinkLock();
     final Callbacks callbacks = new Callbacks();
     final Duration timeout;
 
@@ -58,7 +56,7 @@ final class Link {
     private final Connector connector;
     private final ScheduledThreadPoolExecutor timer =
             new ScheduledThreadPoolExecutor(1, Threads.daemons("waxwing-timer"));
-    private final Condition changed = lock.newCondition();
+    private final LinkLock.Signal changed = lock.newSignal();
 
     // Guarded by lock.
     private final Set<User> users = new LinkedHashSet<>();
@@ -162,7 +160,7 @@ final class Link {
             every(TimeUnit.MILLISECONDS.toNanos(TICK_MILLIS), this::tick);
             connector.start();
         } else if (state == ConnectionState.REFUSED) {
-            changed.signal();
+            changed.signalAll();
         }
     }
 
@@ -220,7 +218,7 @@ final class Link {
         problem = reason.during("lost the connection to " + ended.server);
         warn(String.valueOf(problem.getMessage()));
         List.copyOf(users).forEach(User::onLost);
-        changed.signal();
+        changed.signalAll();
     }
 
     private void tick() {
@@ -325,7 +323,7 @@ final class Link {
             state = ConnectionState.CLOSED;
             List.copyOf(users).forEach(user -> user.end(reason));
             List.copyOf(open).forEach(each -> each.close(reason));
-            changed.signal();
+            changed.signalAll();
         });
     }
 

@@ -1,7 +1,6 @@
 package io.github.waxwingmq.client;
 
 import java.util.concurrent.TimeUnit;
-import java.util.concurrent.locks.Condition;
 import java.util.function.ToLongFunction;
 
 /** Counts the publishes without an outcome, and limits their memory. All methods need the link's lock. */
@@ -14,14 +13,14 @@ final class PublishBuffer {
 
     private final Link link;
     private final long limit;
-    private final Condition freed;
+    private final LinkLock.Signal freed;
     private long used;
     private boolean closing;
 
     PublishBuffer(Link link, long limit) {
         this.link = link;
         this.limit = limit;
-        this.freed = link.lock.newCondition();
+        this.freed = link.lock.newSignal();
     }
 
     /**

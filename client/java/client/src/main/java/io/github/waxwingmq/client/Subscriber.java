@@ -8,7 +8,6 @@ import java.util.Deque;
 import java.util.Iterator;
 import java.util.List;
 import java.util.NoSuchElementException;
-import java.util.concurrent.locks.Condition;
 import org.jspecify.annotations.Nullable;
 
 /** A subscription: it buffers records as far as its credit allows, and resumes at its cursors. */
@@ -26,7 +25,7 @@ final class Subscriber extends Registration implements Subscription {
 
     private final List<String> patterns;
     private final SubscribeOptions options;
-    private final Condition readable;
+    private final LinkLock.Signal readable;
 
     // Guarded by the link's lock.
 
@@ -46,7 +45,7 @@ final class Subscriber extends Registration implements Subscription {
         super(link, "subscribe to " + String.join(", ", patterns));
         this.patterns = List.copyOf(patterns);
         this.options = options;
-        this.readable = link.lock.newCondition();
+        this.readable = link.lock.newSignal();
 
         for (Cursor cursor : options.cursors) {
             if (options.partition == OutgoingRecord.ANY || options.partition == cursor.partition()) {
