@@ -9,6 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.atomic.AtomicBoolean;
 import org.jspecify.annotations.Nullable;
@@ -38,6 +39,7 @@ public final class WaxwingClient implements AutoCloseable {
     private final @Nullable Tracer tracer;
     private final ExecutorService handlerThreads = Threads.newHandlerExecutor();
     private final AtomicBoolean closing = new AtomicBoolean();
+    private final CountDownLatch closed = new CountDownLatch(1);
 
     WaxwingClient(ClientBuilder options, Settings settings) {
         this.link = new Link(settings, options);
@@ -239,17 +241,36 @@ public final class WaxwingClient implements AutoCloseable {
 
     /**
      * Stops all workers gracefully, and then waits for open publishes. Those that have no outcome after the timeout or
-     * an interrupt fail with {@code CLOSED}. Further calls of this method return at once.
+     * an interrupt fail with {@code CLOSED}. Further calls of this method wait for the first. A handler must leave
+     * the call to another thread, or it waits for itself until the grace period ends.
      *
      * @throws WaxwingException if asynchronous publishes have failed whose results were never read. The client is
      *     closed anyway.
      */
     public void close(Duration timeout) {
         Duration publishTimeout = Arguments.waitTime("the timeout", timeout);
-        if (!closing.compareAndSet(false, true)) {
+        if (closing.getAndSet(true)) {
+            awaitClosed();
             return;
         }
 
+        try {
+            shutDown(publishTimeout);
+        } finally {
+            closed.countDown();
+        }
+        publisher.throwUnreadFailures();
+    }
+
+    private void awaitClosed() {
+        try {
+            closed.await();
+        } catch (InterruptedException e) {
+            Thread.currentThread().interrupt();
+        }
+    }
+
+    private void shutDown(Duration publishTimeout) {
         boolean interrupted = false;
         try {
             // Workers stop first, because their handlers may still publish.
@@ -274,6 +295,5 @@ public final class WaxwingClient implements AutoCloseable {
         if (interrupted) {
             Thread.currentThread().interrupt();
         }
-        publisher.throwUnreadFailures();
     }
 }
