@@ -1,0 +1,47 @@
+package io.github.waxwingmq.spring.test;
+
+import static io.github.waxwingmq.spring.test.Applications.start;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import io.github.waxwingmq.client.TopicSettings;
+import io.github.waxwingmq.client.WaxwingClient;
+import io.github.waxwingmq.client.testing.TestBroker;
+import io.github.waxwingmq.client.testing.WaxwingExtension;
+import io.github.waxwingmq.spring.WaxwingTemplate;
+import io.github.waxwingmq.spring.WaxwingTopic;
+import jakarta.annotation.PostConstruct;
+import java.util.List;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.springframework.context.ConfigurableApplicationContext;
+import org.springframework.context.annotation.Bean;
+
+@ExtendWith(WaxwingExtension.class)
+class StartupTest {
+    static class Queues {
+        @Bean
+        WaxwingTopic orders() {
+            return new WaxwingTopic("orders", TopicSettings.defaults().queue(true));
+        }
+    }
+
+    static class EarlyPublisher {
+        private final WaxwingTemplate template;
+
+        EarlyPublisher(WaxwingTemplate template) {
+            this.template = template;
+        }
+
+        @PostConstruct
+        void publish() {
+            template.send("orders", "first");
+        }
+    }
+
+    @Test
+    void anEarlyPublishDoesNotCreateADeclaredTopicWithOtherSettings(TestBroker broker, WaxwingClient admin) {
+        try (ConfigurableApplicationContext app = start(broker, List.of(EarlyPublisher.class, Queues.class))) {
+            assertThat(admin.topics().describe("orders").queue()).isTrue();
+        }
+    }
+}
