@@ -7,10 +7,8 @@ import io.github.waxwingmq.client.Worker;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
-import java.util.Queue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
-import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.IntStream;
@@ -28,32 +26,27 @@ final class Supervisor {
     private static final long RETRY_SECONDS = 5;
 
     private final WaxwingClient client;
+    private final Declarations declarations;
     private final List<Endpoint> endpoints;
     private final Thread thread = new Thread(this::run, "waxwing-listeners");
     private final CountDownLatch stopping = new CountDownLatch(1);
     private final CompletableFuture<@Nullable Void> stopped = new CompletableFuture<>();
-
-    /** The declarations that have not succeeded yet, in their order. */
-    private final Queue<Runnable> declarations = new ConcurrentLinkedQueue<>();
 
     /** The latest worker of each endpoint, by its index. */
     private final Map<Integer, Worker> workers = new ConcurrentHashMap<>();
 
     private volatile String lastFailure = "";
 
-    Supervisor(WaxwingClient client, List<WaxwingTopic> topics, List<WaxwingGroup> groups, List<Endpoint> endpoints) {
+    Supervisor(WaxwingClient client, Declarations declarations, List<Endpoint> endpoints) {
         this.client = client;
+        this.declarations = declarations;
         this.endpoints = endpoints;
-        topics.forEach(
-                topic -> declarations.add(() -> client.topics().createIfMissing(topic.name(), topic.settings())));
-        groups.forEach(
-                group -> declarations.add(() -> client.groups().createIfMissing(group.name(), group.settings())));
     }
 
     /** A mistake, such as a missing group or permission, fails the startup. An outage only delays the listeners. */
     void start() {
         try {
-            declare();
+            declarations.create();
             for (int i = 0; i < endpoints.size(); i++) {
                 startEndpoint(i);
             }
@@ -83,11 +76,11 @@ final class Supervisor {
                 .filter(i -> !isRunning(i))
                 .mapToObj(i -> endpoints.get(i).description())
                 .toList();
-        if (missing.isEmpty() && declarations.isEmpty()) {
+        if (missing.isEmpty() && declarations.areCreated()) {
             return Optional.empty();
         }
 
-        String what = declarations.isEmpty()
+        String what = declarations.areCreated()
                 ? "not running: " + String.join(", ", missing)
                 : "topics or groups are not declared yet";
         return Optional.of(lastFailure.isEmpty() ? what : what + " (" + lastFailure + ")");
@@ -113,7 +106,7 @@ final class Supervisor {
 
     /** A worker ends if its permission, certificate or group is gone, and an operator may bring each of them back. */
     private void repair() {
-        if (!attempt(this::declare)) {
+        if (!attempt(declarations::create)) {
             return;
         }
 
@@ -145,13 +138,6 @@ final class Supervisor {
             LOG.warn("{}; trying again every {} s", text, RETRY_SECONDS);
         }
         lastFailure = text;
-    }
-
-    private void declare() {
-        while (!declarations.isEmpty()) {
-            declarations.element().run();
-            declarations.remove();
-        }
     }
 
     private void startEndpoint(int index) {

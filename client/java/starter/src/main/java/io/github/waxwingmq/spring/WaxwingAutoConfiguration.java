@@ -57,9 +57,15 @@ public class WaxwingAutoConfiguration {
     }
 
     @Bean
+    Declarations waxwingDeclarations(
+            WaxwingClient client, ObjectProvider<WaxwingTopic> topics, ObjectProvider<WaxwingGroup> groups) {
+        return new Declarations(client, topics, groups);
+    }
+
+    @Bean
     @ConditionalOnMissingBean
-    WaxwingTemplate waxwingTemplate(WaxwingClient client, Bodies bodies) {
-        return new WaxwingTemplate(client, bodies);
+    WaxwingTemplate waxwingTemplate(WaxwingClient client, Bodies bodies, Declarations declarations) {
+        return new WaxwingTemplate(client, bodies, declarations::create);
     }
 
     @Bean
@@ -69,9 +75,8 @@ public class WaxwingAutoConfiguration {
             Bodies bodies,
             ConfigurableListableBeanFactory beans,
             Environment environment,
-            ObjectProvider<WaxwingTopic> topics,
-            ObjectProvider<WaxwingGroup> groups) {
+            Declarations declarations) {
         return new WaxwingLifecycle(
-                client, new EndpointScanner(beans, environment, properties.listener(), bodies), topics, groups);
+                client, new EndpointScanner(beans, environment, properties.listener(), bodies), declarations);
     }
 }

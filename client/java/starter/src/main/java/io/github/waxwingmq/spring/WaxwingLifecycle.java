@@ -6,7 +6,6 @@ import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import org.jspecify.annotations.Nullable;
-import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.context.SmartLifecycle;
 
@@ -17,20 +16,14 @@ final class WaxwingLifecycle implements SmartLifecycle, SmartInitializingSinglet
 
     private final WaxwingClient client;
     private final EndpointScanner scanner;
-    private final ObjectProvider<WaxwingTopic> topics;
-    private final ObjectProvider<WaxwingGroup> groups;
+    private final Declarations declarations;
     private volatile List<Endpoint> endpoints = List.of();
     private volatile @Nullable Supervisor supervisor;
 
-    WaxwingLifecycle(
-            WaxwingClient client,
-            EndpointScanner scanner,
-            ObjectProvider<WaxwingTopic> topics,
-            ObjectProvider<WaxwingGroup> groups) {
+    WaxwingLifecycle(WaxwingClient client, EndpointScanner scanner, Declarations declarations) {
         this.client = client;
         this.scanner = scanner;
-        this.topics = topics;
-        this.groups = groups;
+        this.declarations = declarations;
     }
 
     @Override
@@ -41,11 +34,7 @@ final class WaxwingLifecycle implements SmartLifecycle, SmartInitializingSinglet
     @Override
     public synchronized void start() {
         if (supervisor == null) {
-            Supervisor next = new Supervisor(
-                    client,
-                    topics.orderedStream().toList(),
-                    groups.orderedStream().toList(),
-                    endpoints);
+            Supervisor next = new Supervisor(client, declarations, endpoints);
             next.start();
             supervisor = next;
         }

@@ -17,19 +17,30 @@ import org.springframework.core.ParameterizedTypeReference;
  * <p>A {@code byte[]} or a {@code String} becomes the body as it is, null becomes a tombstone, and any other value is
  * written as JSON with the application's mapper. Timeouts and failures are those of {@link WaxwingClient}, which is a
  * bean too.
+ *
+ * <p>If the {@link WaxwingTopic} and {@link WaxwingGroup} beans are not created yet, publishing first creates them.
+ * Even {@code sendAsync} blocks for that, and throws if it fails.
  */
 public class WaxwingTemplate {
     private final WaxwingClient client;
     private final Bodies bodies;
+    private final Runnable declare;
 
     /** Creates a template for a further client. The starter provides one for its own. */
     public WaxwingTemplate(WaxwingClient client, BodyConverter converter) {
-        this(client, new Bodies(() -> converter));
+        this(client, new Bodies(() -> converter), () -> {});
     }
 
-    WaxwingTemplate(WaxwingClient client, Bodies bodies) {
+    WaxwingTemplate(WaxwingClient client, Bodies bodies, Runnable declare) {
         this.client = client;
         this.bodies = bodies;
+        this.declare = declare;
+    }
+
+    /** A record that came before its topic's declaration would make the broker create the topic with other settings. */
+    private WaxwingClient publisher() {
+        declare.run();
+        return client;
     }
 
     /** Starts a record with a converted body. Add headers or options, and pass it to {@link #send(OutgoingRecord)}. */
@@ -49,22 +60,22 @@ public class WaxwingTemplate {
 
     /** Publishes a record, and waits until it is durable. */
     public Ack send(OutgoingRecord record) {
-        return client.publish(record);
+        return publisher().publish(record);
     }
 
     /** Publishes a value without a key, as {@link WaxwingClient#publishAsync} does. */
     public CompletableFuture<Ack> sendAsync(String topic, @Nullable Object value) {
-        return client.publishAsync(record(topic, value).build());
+        return publisher().publishAsync(record(topic, value).build());
     }
 
     /** Publishes a value with a key, as {@link WaxwingClient#publishAsync} does. */
     public CompletableFuture<Ack> sendAsync(String topic, String key, @Nullable Object value) {
-        return client.publishAsync(record(topic, value).key(key).build());
+        return publisher().publishAsync(record(topic, value).key(key).build());
     }
 
     /** Has the broker publish a value after a delay of at most a year. */
     public Scheduled schedule(String topic, @Nullable Object value, Duration delay) {
-        return client.schedule(record(topic, value).build(), delay);
+        return publisher().schedule(record(topic, value).build(), delay);
     }
 
     /**
