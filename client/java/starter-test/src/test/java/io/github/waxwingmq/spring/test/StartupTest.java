@@ -1,8 +1,10 @@
 package io.github.waxwingmq.spring.test;
 
+import static io.github.waxwingmq.spring.test.Applications.eventually;
 import static io.github.waxwingmq.spring.test.Applications.start;
 import static org.assertj.core.api.Assertions.assertThat;
 
+import io.github.waxwingmq.client.ConnectionState;
 import io.github.waxwingmq.client.TopicSettings;
 import io.github.waxwingmq.client.WaxwingClient;
 import io.github.waxwingmq.client.testing.TestBroker;
@@ -42,6 +44,15 @@ class StartupTest {
     void anEarlyPublishDoesNotCreateADeclaredTopicWithOtherSettings(TestBroker broker, WaxwingClient admin) {
         try (ConfigurableApplicationContext app = start(broker, List.of(EarlyPublisher.class, Queues.class))) {
             assertThat(admin.topics().describe("orders").queue()).isTrue();
+        }
+    }
+
+    /** Only a client that has connected enrolls and renews. */
+    @Test
+    void anApplicationWithoutListenersConnectsBeforeItPublishes(TestBroker broker) {
+        try (ConfigurableApplicationContext app = start(broker, List.of())) {
+            WaxwingClient client = app.getBean(WaxwingClient.class);
+            eventually(() -> assertThat(client.state()).isEqualTo(ConnectionState.CONNECTED));
         }
     }
 }
