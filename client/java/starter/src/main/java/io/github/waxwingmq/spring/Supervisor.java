@@ -93,9 +93,9 @@ final class Supervisor {
 
     private void run() {
         try {
-            while (!stopping.await(RETRY_SECONDS, TimeUnit.SECONDS)) {
+            do {
                 repair();
-            }
+            } while (!stopping.await(RETRY_SECONDS, TimeUnit.SECONDS));
         } catch (InterruptedException e) {
             Thread.currentThread().interrupt();
         } finally {
@@ -106,7 +106,8 @@ final class Supervisor {
 
     /** A worker ends if its permission, certificate or group is gone, and an operator may bring each of them back. */
     private void repair() {
-        if (!attempt(declarations::create)) {
+        // An unused client neither enrolls nor renews, and the application's first publish may be days away.
+        if (!attempt(client::connect) || !attempt(declarations::create)) {
             return;
         }
 
