@@ -55,4 +55,12 @@ class StartupTest {
             eventually(() -> assertThat(client.state()).isEqualTo(ConnectionState.CONNECTED));
         }
     }
+
+    @Test
+    void anEmptyEnrollmentTokenCountsAsRemoved(TestBroker broker) {
+        try (ConfigurableApplicationContext app =
+                start(broker, List.of(), "waxwing.enrollment-token=${REMOVED_TOKEN:}")) {
+            assertThat(app.getBean(WaxwingTemplate.class).send("orders", "first").offset()).isZero();
+        }
+    }
 }
