@@ -8,6 +8,7 @@ import java.util.function.Consumer;
 import org.jspecify.annotations.Nullable;
 import org.springframework.boot.context.properties.ConfigurationProperties;
 import org.springframework.boot.context.properties.bind.DefaultValue;
+import org.springframework.util.StringUtils;
 import org.springframework.util.unit.DataSize;
 
 /**
@@ -72,12 +73,16 @@ public record WaxwingProperties(
         ifSet(serverTrustDomain, builder::trustDomain);
         ifSet(anyKeyMode, builder::anyKeyMode);
         ifSet(discovery, builder::discovery);
-        ifSet(enrollmentToken, builder::enrollmentToken);
         ifSet(renew, builder::renew);
         ifSet(tokenFile, file -> builder.tokenFile(pathOf("token-file", file)));
         ifSet(timeout, builder::timeout);
         ifSet(bufferSize, size -> builder.bufferBytes(size.toBytes()));
         ifSet(compression, builder::compression);
+
+        // A placeholder such as ${TOKEN:} is empty once the operator has removed the used token.
+        if (StringUtils.hasText(enrollmentToken)) {
+            builder.enrollmentToken(enrollmentToken);
+        }
     }
 
     /** Spring would bind a Path through its resource loader, which may choose the class path for a missing file. */
