@@ -11,12 +11,14 @@ import io.github.waxwingmq.client.testing.TestBroker;
 import io.github.waxwingmq.client.testing.WaxwingExtension;
 import io.github.waxwingmq.spring.WaxwingTemplate;
 import io.github.waxwingmq.spring.WaxwingTopic;
+import io.github.waxwingmq.spring.test.Applications.Billing;
 import jakarta.annotation.PostConstruct;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
+import org.springframework.samples.Visits;
 
 @ExtendWith(WaxwingExtension.class)
 class StartupTest {
@@ -61,6 +63,13 @@ class StartupTest {
         try (ConfigurableApplicationContext app =
                 start(broker, List.of(), "waxwing.enrollment-token=${REMOVED_TOKEN:}")) {
             assertThat(app.getBean(WaxwingTemplate.class).send("orders", "first").offset()).isZero();
+        }
+    }
+
+    @Test
+    void aListenerStartsInAnyPackage(TestBroker broker, WaxwingClient admin) {
+        try (ConfigurableApplicationContext app = start(broker, List.of(Billing.class, Visits.class))) {
+            assertThat(admin.groups().describe("billing").members()).isOne();
         }
     }
 }
