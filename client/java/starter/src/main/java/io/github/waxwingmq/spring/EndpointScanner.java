@@ -50,9 +50,7 @@ final class EndpointScanner {
         for (String name : beans.getBeanNamesForType(Object.class)) {
             Class<?> type =
                     ScopedProxyUtils.isScopedTarget(name) ? null : AutoProxyUtils.determineTargetClass(beans, name);
-            if (type == null
-                    || type.getName().startsWith("java.")
-                    || type.getName().startsWith("org.springframework.")) {
+            if (type == null) {
                 continue;
             }
 
