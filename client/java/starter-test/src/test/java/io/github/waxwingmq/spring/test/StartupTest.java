@@ -3,12 +3,14 @@ package io.github.waxwingmq.spring.test;
 import static io.github.waxwingmq.spring.test.Applications.eventually;
 import static io.github.waxwingmq.spring.test.Applications.start;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import io.github.waxwingmq.client.ConnectionState;
 import io.github.waxwingmq.client.TopicSettings;
 import io.github.waxwingmq.client.WaxwingClient;
 import io.github.waxwingmq.client.testing.TestBroker;
 import io.github.waxwingmq.client.testing.WaxwingExtension;
+import io.github.waxwingmq.spring.WaxwingListener;
 import io.github.waxwingmq.spring.WaxwingTemplate;
 import io.github.waxwingmq.spring.WaxwingTopic;
 import io.github.waxwingmq.spring.test.Applications.Billing;
@@ -71,5 +73,23 @@ class StartupTest {
         try (ConfigurableApplicationContext app = start(broker, List.of(Billing.class, Visits.class))) {
             assertThat(admin.groups().describe("billing").members()).isOne();
         }
+    }
+
+    static class SharedGroup {
+        record Purchase(String item) {}
+
+        record Refund(String reason) {}
+
+        @WaxwingListener(group = "billing")
+        void bill(Purchase purchase) {}
+
+        @WaxwingListener(group = "billing")
+        void refund(Refund refund) {}
+    }
+
+    @Test
+    void twoListenersOfOneGroupFailTheStartup(TestBroker broker) {
+        assertThatThrownBy(() -> start(broker, List.of(Billing.class, SharedGroup.class)).close())
+                .hasMessageContainingAll(".bill", ".refund", "are both the listener of group billing");
     }
 }
