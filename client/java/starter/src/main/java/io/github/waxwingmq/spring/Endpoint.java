@@ -8,5 +8,6 @@ import java.util.function.Function;
  * A listener or a responder that can be started.
  *
  * @param description such as "the listener of group billing"
+ * @param owner the names of its bean and its method
  */
-record Endpoint(String description, Function<WaxwingClient, Worker> start) {}
+record Endpoint(String description, String owner, Function<WaxwingClient, Worker> start) {}

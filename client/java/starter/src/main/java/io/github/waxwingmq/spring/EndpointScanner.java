@@ -9,6 +9,7 @@ import java.lang.reflect.Method;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Collections;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import org.jspecify.annotations.Nullable;
@@ -55,11 +56,25 @@ final class EndpointScanner {
             }
 
             find(type, WaxwingListener.class)
-                    .forEach((method, listener) -> endpoints.add(listenerOf(beans.getBean(name), method, listener)));
+                    .forEach((method, listener) -> endpoints.add(listenerOf(name, method, listener)));
             find(type, WaxwingResponder.class)
-                    .forEach((method, responder) -> endpoints.add(responderOf(beans.getBean(name), method, responder)));
+                    .forEach((method, responder) -> endpoints.add(responderOf(name, method, responder)));
         }
+
+        checkDistinct(endpoints);
         return defaults.enabled() ? endpoints : List.of();
+    }
+
+    /** The mapper ignores unknown fields, so each method would accept the other's records, and acknowledge them. */
+    private static void checkDistinct(List<Endpoint> endpoints) {
+        Map<String, String> owners = new HashMap<>();
+        for (Endpoint endpoint : endpoints) {
+            String other = owners.put(endpoint.description(), endpoint.owner());
+            if (other != null) {
+                throw new IllegalStateException(other + " and " + endpoint.owner() + " are both "
+                        + endpoint.description() + ", so each record would reach either of them; keep one");
+            }
+        }
     }
 
     private static <A extends Annotation> Map<Method, A> find(Class<?> type, Class<A> annotation) {
@@ -74,13 +89,13 @@ final class EndpointScanner {
         }
     }
 
-    private Endpoint listenerOf(Object bean, Method method, WaxwingListener listener) {
+    private Endpoint listenerOf(String bean, Method method, WaxwingListener listener) {
         if (method.getReturnType() != void.class) {
             throw BeanMethod.invalid(
                     method,
                     "must return void, because a listener's result would be lost; publish it with WaxwingTemplate");
         }
-        BeanMethod target = new BeanMethod(bean, method, Delivery.class, bodies);
+        BeanMethod target = new BeanMethod(beans.getBean(bean), method, Delivery.class, bodies);
         String group = environment.resolveRequiredPlaceholders(listener.group());
 
         String limitText = environment.resolveRequiredPlaceholders(listener.timeLimit());
@@ -89,16 +104,20 @@ final class EndpointScanner {
                 optionsOf(listener.concurrency() == 0 ? defaults.concurrency() : listener.concurrency());
         WorkerOptions options = timeLimit == null ? unlimited : unlimited.withTimeLimit(timeLimit);
 
-        return new Endpoint("the listener of group " + group, client -> client.consume(group, options, target::call));
+        return new Endpoint(
+                "the listener of group " + group,
+                bean + "." + method.getName(),
+                client -> client.consume(group, options, target::call));
     }
 
-    private Endpoint responderOf(Object bean, Method method, WaxwingResponder responder) {
-        BeanMethod target = new BeanMethod(bean, method, Request.class, bodies);
+    private Endpoint responderOf(String bean, Method method, WaxwingResponder responder) {
+        BeanMethod target = new BeanMethod(beans.getBean(bean), method, Request.class, bodies);
         String topic = environment.resolveRequiredPlaceholders(responder.topic());
         WorkerOptions options = optionsOf(responder.concurrency());
 
         return new Endpoint(
                 "the responder of " + topic,
+                bean + "." + method.getName(),
                 client -> client.respond(topic, options, request -> replyOf(target.call(request))));
     }
 
