@@ -14,10 +14,12 @@ import io.github.waxwingmq.spring.WaxwingListener;
 import io.github.waxwingmq.spring.WaxwingTemplate;
 import io.github.waxwingmq.spring.WaxwingTopic;
 import io.github.waxwingmq.spring.test.Applications.Billing;
+import io.github.waxwingmq.spring.test.ListenerTest.Caches;
 import jakarta.annotation.PostConstruct;
 import java.util.List;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
+import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.context.ConfigurableApplicationContext;
 import org.springframework.context.annotation.Bean;
 import org.springframework.samples.Visits;
@@ -91,5 +93,17 @@ class StartupTest {
     void twoListenersOfOneGroupFailTheStartup(TestBroker broker) {
         assertThatThrownBy(() -> start(broker, List.of(Billing.class, SharedGroup.class)).close())
                 .hasMessageContainingAll(".bill", ".refund", "are both the listener of group billing");
+    }
+
+    public static class FinalMethod {
+        @CacheEvict("totals")
+        @WaxwingListener(group = "billing")
+        public final void bill(String order) {}
+    }
+
+    @Test
+    void aListenerThatBypassesItsProxyFailsTheStartup(TestBroker broker) {
+        assertThatThrownBy(() -> start(broker, List.of(Billing.class, Caches.class, FinalMethod.class)).close())
+                .hasMessageContaining("FinalMethod.bill must not be final");
     }
 }
