@@ -4,6 +4,7 @@ import io.github.waxwingmq.client.ReceivedRecord;
 import io.github.waxwingmq.client.RejectException;
 import java.lang.reflect.InvocationTargetException;
 import java.lang.reflect.Method;
+import java.lang.reflect.Modifier;
 import java.lang.reflect.Type;
 import java.util.ArrayList;
 import java.util.List;
@@ -38,6 +39,11 @@ final class BeanMethod {
             throw invalid(
                     method,
                     "must finish its work before it returns; use concurrency instead of an asynchronous result");
+        }
+
+        int modifiers = method.getModifiers();
+        if (AopUtils.isCglibProxy(bean) && Modifier.isFinal(modifiers) && !Modifier.isStatic(modifiers)) {
+            throw invalid(method, "must not be final, because it would run on its bean's proxy, whose fields are null");
         }
 
         // The call goes through the bean's proxy, so that @Transactional and other advice apply.
