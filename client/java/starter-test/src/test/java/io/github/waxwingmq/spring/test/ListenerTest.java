@@ -26,6 +26,7 @@ import java.net.URL;
 import java.net.URLClassLoader;
 import java.nio.file.Path;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CopyOnWriteArrayList;
 import java.util.concurrent.atomic.AtomicInteger;
@@ -121,6 +122,28 @@ class ListenerTest {
                     .extracting(DeadRecord::reason)
                     .asString()
                     .contains("not UTF-8");
+        }
+    }
+
+    static class OptionalTexts {
+        final List<Optional<String>> bodies = new CopyOnWriteArrayList<>();
+
+        @WaxwingListener(group = "billing")
+        void read(Optional<String> text) {
+            bodies.add(text);
+        }
+    }
+
+    @Test
+    void optionalTextPassesUnchanged(TestBroker broker, WaxwingClient admin) {
+        try (ConfigurableApplicationContext app = start(broker, List.of(Billing.class, OptionalTexts.class))) {
+            WaxwingTemplate template = app.getBean(WaxwingTemplate.class);
+            template.send("orders", "plain text");
+            template.send("orders", null);
+            awaitSettled(admin);
+
+            assertThat(app.getBean(OptionalTexts.class).bodies)
+                    .containsExactly(Optional.of("plain text"), Optional.empty());
         }
     }
 
