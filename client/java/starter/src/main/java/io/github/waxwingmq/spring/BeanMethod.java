@@ -77,7 +77,8 @@ final class BeanMethod {
 
     private static Function<ReceivedRecord, @Nullable Object> bodyOf(
             MethodParameter parameter, Class<?> beanClass, Bodies bodies) {
-        Type type = GenericTypeResolver.resolveType(parameter.getGenericParameterType(), beanClass);
+        Type declared = parameter.nestedIfOptional().getNestedGenericParameterType();
+        Type type = GenericTypeResolver.resolveType(declared, beanClass);
 
         // Spring 6 does not see JSpecify's annotation, which is on the type.
         boolean nullable = parameter.isOptional()
@@ -89,7 +90,7 @@ final class BeanMethod {
             if (value == null && !nullable) {
                 throw new RejectException("the body is null, but the handler needs a " + type.getTypeName());
             }
-            return value == null && optional ? Optional.empty() : value;
+            return optional ? Optional.ofNullable(value) : value;
         };
     }
 
