@@ -147,6 +147,19 @@ class ListenerTest {
         }
     }
 
+    @Test
+    void aNullKeyMeansNoKey(TestBroker broker, WaxwingClient admin) {
+        try (ConfigurableApplicationContext app = start(broker, List.of(Billing.class));
+                Subscription orders = admin.subscribe("orders", Start.earliest())) {
+            WaxwingTemplate template = app.getBean(WaxwingTemplate.class);
+            template.send("orders", null, "first");
+            template.sendAsync("orders", null, "second").join();
+
+            assertThat(orders.take().key()).isNull();
+            assertThat(orders.take().key()).isNull();
+        }
+    }
+
     static class Unreadable {
         @WaxwingListener(group = "billing")
         void read(Runnable notData) {}
