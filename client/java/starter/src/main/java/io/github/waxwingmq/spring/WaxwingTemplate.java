@@ -48,14 +48,19 @@ public class WaxwingTemplate {
         return OutgoingRecord.to(topic).body(bodies.write(value));
     }
 
+    private OutgoingRecord keyed(String topic, @Nullable String key, @Nullable Object value) {
+        OutgoingRecord.Builder record = record(topic, value);
+        return key == null ? record.build() : record.key(key).build();
+    }
+
     /** Publishes a value without a key, and waits until it is durable. */
     public Ack send(String topic, @Nullable Object value) {
         return send(record(topic, value).build());
     }
 
     /** Publishes a value with a key, and waits until it is durable. */
-    public Ack send(String topic, String key, @Nullable Object value) {
-        return send(record(topic, value).key(key).build());
+    public Ack send(String topic, @Nullable String key, @Nullable Object value) {
+        return send(keyed(topic, key, value));
     }
 
     /** Publishes a record, and waits until it is durable. */
@@ -69,8 +74,8 @@ public class WaxwingTemplate {
     }
 
     /** Publishes a value with a key, as {@link WaxwingClient#publishAsync} does. */
-    public CompletableFuture<Ack> sendAsync(String topic, String key, @Nullable Object value) {
-        return publisher().publishAsync(record(topic, value).key(key).build());
+    public CompletableFuture<Ack> sendAsync(String topic, @Nullable String key, @Nullable Object value) {
+        return publisher().publishAsync(keyed(topic, key, value));
     }
 
     /** Has the broker publish a value after a delay of at most a year. */
