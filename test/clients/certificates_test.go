@@ -3,9 +3,11 @@ package clients_test
 import (
 	"crypto"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -184,6 +186,29 @@ func checkTrustDomains(s *site, l clients.Language) {
 		p.Kill()
 		if (r.Outcome == clients.OK) != (row.refusal == "") || !strings.Contains(r.Error, row.refusal) {
 			s.Errorf("a CA with %s: got %v, want the refusal %q", row.name, r.Err(), row.refusal)
+		}
+	}
+}
+
+// obeyRootConstraints lets a program trust a root whose name constraints permit only one network.
+func obeyRootConstraints(s *site, l clients.Language) {
+	for network, permitted := range map[string]bool{"127.0.0.0/8": true, "192.0.2.0/24": false} {
+		_, addresses, err := net.ParseCIDR(network)
+		s.must(err)
+
+		limited := authority("limited")
+		limited.Change = func(c *x509.Certificate) { c.PermittedIPRanges = []*net.IPNet{addresses} }
+		root := s.mint(nil, limited)
+		s.writePEM(s.files.CA, "CERTIFICATE", s.root.Leaf.Raw, root.Leaf.Raw)
+
+		broker := s.mint(s.mint(root, authority("issuing")), holder("/broker/n1"))
+		p, err := l.Start(s.optionsFor(s.standIn(script{cluster: "a", cert: broker})))
+		s.must(err)
+
+		r := s.do(p, clients.Command{Op: clients.Connect})
+		p.Kill()
+		if (r.Outcome == clients.OK) != permitted {
+			s.Errorf("a root for %s: got %v, want a connection: %v", network, r.Err(), permitted)
 		}
 	}
 }

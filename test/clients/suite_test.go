@@ -83,6 +83,7 @@ func TestClients(t *testing.T) {
 		{"refusing-members", atStandIns(learnOfRevocation)},
 		{"fence", atStandIns(carryFence)},
 		{"trust-domain", atStandIns(checkTrustDomains)},
+		{"root-constraints", atStandIns(obeyRootConstraints)},
 		{"bad-renewal", atStandIns(keepWorkingCertificate)},
 	} {
 		s.run(t, row.name, func(s *scene) {

@@ -14,6 +14,8 @@ import java.net.ServerSocket;
 import java.time.Duration;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
 import java.util.stream.IntStream;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -117,6 +119,28 @@ class PublishTest {
                         first -> client.publishAsync(record("t", "2").build()).join());
 
         assertThat(second.join().offset()).isOne();
+    }
+
+    @Test
+    void slowCallbacksHoldBackThePublisher(TestBroker broker) {
+        int bufferBytes = 256 << 10;
+        int records = 10_000;
+        AtomicInteger called = new AtomicInteger();
+        int longestBacklog = 0;
+
+        try (WaxwingClient client =
+                broker.clientBuilder().bufferBytes(bufferBytes).build()) {
+            for (int i = 0; i < records; i++) {
+                var unused = client.publishAsync(record("t", "").build()).thenRun(() -> {
+                    LockSupport.parkNanos(200_000);
+                    called.incrementAndGet();
+                });
+                longestBacklog = Math.max(longestBacklog, i - called.get());
+            }
+        }
+
+        assertThat(longestBacklog).isLessThan(2 * bufferBytes / PublishBuffer.RECORD_OVERHEAD_BYTES);
+        assertThat(called).hasValue(records);
     }
 
     @Test
