@@ -1,5 +1,6 @@
 package io.github.waxwingmq.client.internal;
 
+import java.io.IOException;
 import java.net.InetAddress;
 import java.net.UnknownHostException;
 import java.security.GeneralSecurityException;
@@ -29,6 +30,7 @@ public final class BrokerVerifier {
     private static final Pattern IP_LITERAL = Pattern.compile("\\d{1,3}(\\.\\d{1,3}){3}|[0-9a-fA-F.]*:[0-9a-fA-F:.]*");
     private static final String SERVER_AUTH = "1.3.6.1.5.5.7.3.1";
     private static final String ANY_USAGE = "2.5.29.37.0";
+    private static final String NAME_CONSTRAINTS = "2.5.29.30";
     private static final String COMMON_NAME_PREFIX = "cn:";
 
     private BrokerVerifier() {}
@@ -60,6 +62,8 @@ public final class BrokerVerifier {
         if (!hasName(leaf, serverName)) {
             throw new CertificateException("the server's certificate is not valid for the name " + serverName);
         }
+
+        checkRootConstraints(chain.get(chain.size() - 1), leaf);
 
         String domain = checkRole(leaf, trustDomain);
         if (!domain.isEmpty()) {
@@ -109,6 +113,26 @@ public final class BrokerVerifier {
 
         chain.add(result.getTrustAnchor().getTrustedCert());
         return chain;
+    }
+
+    /** PKIX ignores the name constraints of a trust anchor. */
+    private static void checkRootConstraints(X509Certificate root, X509Certificate leaf) throws CertificateException {
+        byte[] extension = root.getExtensionValue(NAME_CONSTRAINTS);
+        if (extension == null) {
+            return;
+        }
+
+        X509CertSelector permitted = new X509CertSelector();
+        try {
+            permitted.setNameConstraints(Der.contentOf(extension));
+        } catch (IOException e) {
+            throw new CertificateException("cannot read the name constraints of " + root.getSubjectX500Principal(), e);
+        }
+
+        if (!permitted.match(leaf)) {
+            throw new CertificateException(
+                    "the server's certificate violates the name constraints of " + root.getSubjectX500Principal());
+        }
     }
 
     /** Refuses a SPIFFE ID that is not a broker's. Returns the trust domain that the CAs must be allowed to certify. */

@@ -4,7 +4,7 @@ import java.io.ByteArrayOutputStream;
 import java.security.PublicKey;
 import java.util.Arrays;
 
-/** The part of DER that keys and signing requests need. The JDK has no public API for it. */
+/** The part of DER that keys, signing requests and extensions need. The JDK has no public API for it. */
 final class Der {
     static final int INTEGER = 0x02;
     static final int BIT_STRING = 0x03;
@@ -51,11 +51,16 @@ final class Der {
 
     /** Returns the AlgorithmIdentifier of a public key, which is the first element of its SubjectPublicKeyInfo. */
     static byte[] algorithmOf(PublicKey key) {
-        byte[] info = key.getEncoded();
-        int outerLength = Byte.toUnsignedInt(info[1]);
-        int start = 2 + (outerLength < LONG_FORM ? 0 : outerLength - LONG_FORM);
+        byte[] fields = contentOf(key.getEncoded());
 
         // The identifiers of all supported algorithms are short enough for one length byte.
-        return Arrays.copyOfRange(info, start, start + 2 + Byte.toUnsignedInt(info[start + 1]));
+        return Arrays.copyOf(fields, 2 + Byte.toUnsignedInt(fields[1]));
+    }
+
+    /** Removes the tag and the length from an element that the JDK has encoded. */
+    static byte[] contentOf(byte[] element) {
+        int length = Byte.toUnsignedInt(element[1]);
+        int start = 2 + (length < LONG_FORM ? 0 : length - LONG_FORM);
+        return Arrays.copyOfRange(element, start, element.length);
     }
 }
