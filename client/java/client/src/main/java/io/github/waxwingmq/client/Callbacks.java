@@ -9,6 +9,7 @@ import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.RejectedExecutionException;
 import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicInteger;
 import java.util.concurrent.atomic.AtomicReference;
 import org.jspecify.annotations.Nullable;
 import org.slf4j.Logger;
@@ -27,6 +28,11 @@ final class Callbacks implements Executor {
     private final ExecutorService threads = Executors.newCachedThreadPool(Threads.daemons("waxwing-callback"));
     private final Queue<Runnable> tasks = new ConcurrentLinkedQueue<>();
 
+    /** The size of {@link #tasks}, which that queue could only find by counting. */
+    private final AtomicInteger waiting = new AtomicInteger();
+
+    private final ThreadLocal<Boolean> isDrainer = ThreadLocal.withInitial(() -> false);
+
     /** Identifies the drainer that may take tasks. It is null while there is none. */
     private final AtomicReference<@Nullable Object> turn = new AtomicReference<>();
 
@@ -35,8 +41,14 @@ final class Callbacks implements Executor {
 
     @Override
     public void execute(Runnable task) {
+        waiting.incrementAndGet();
         tasks.add(task);
         startUnlessTaken(null);
+    }
+
+    /** Returns how many tasks are waiting. A callback gets 0, because they may all be waiting for it. */
+    int backlog() {
+        return isDrainer.get() ? 0 : waiting.get();
     }
 
     /** Called at each tick. If the same task is still waiting, the one before it has blocked for a whole tick. */
@@ -70,7 +82,10 @@ final class Callbacks implements Executor {
         Object own = new Object();
         if (turn.compareAndSet(expected, own)) {
             try {
-                threads.execute(() -> drain(own));
+                threads.execute(() -> {
+                    isDrainer.set(true);
+                    drain(own);
+                });
             } catch (RejectedExecutionException closed) {
                 drain(own);
             }
@@ -81,6 +96,7 @@ final class Callbacks implements Executor {
         while (turn.get() == own) {
             Runnable task = tasks.poll();
             if (task != null) {
+                waiting.decrementAndGet();
                 run(task);
                 continue;
             }

@@ -35,8 +35,10 @@ final class PublishBuffer {
             if (closing) {
                 throw WaxwingException.closed();
             }
-            if (fits(used, bytes)
-                    || fits(used - Math.min(blockedBesides.applyAsLong(topic), BLOCKED_BUFFERS_MAX * limit), bytes)) {
+
+            // A publish whose callback has not run yet still occupies memory.
+            long backlogBytes = (long) link.callbacks.backlog() * RECORD_OVERHEAD_BYTES;
+            if (backlogBytes <= limit && hasRoom(bytes, topic, blockedBesides)) {
                 used += bytes;
                 return;
             }
@@ -48,13 +50,18 @@ final class PublishBuffer {
                         "the publish buffer of " + limit + " bytes stayed full until the timeout");
             }
 
-            // A queue that turns out to be full frees room without a signal.
+            // Callbacks, and a queue that turns out to be full, free room without a signal.
             try {
-                freed.awaitNanos(TimeUnit.MILLISECONDS.toNanos(Link.TICK_MILLIS));
+                freed.awaitNanos(TimeUnit.MILLISECONDS.toNanos(backlogBytes > limit ? 1 : Link.TICK_MILLIS));
             } catch (InterruptedException e) {
                 throw WaxwingException.interrupted(e);
             }
         }
+    }
+
+    private boolean hasRoom(long bytes, String topic, ToLongFunction<String> blockedBesides) {
+        return fits(used, bytes)
+                || fits(used - Math.min(blockedBesides.applyAsLong(topic), BLOCKED_BUFFERS_MAX * limit), bytes);
     }
 
     /** An empty buffer takes any record, so that one above the limit can still be published. */

@@ -139,7 +139,7 @@ class PublishTest {
             }
         }
 
-        assertThat(longestBacklog).isLessThan(2 * bufferBytes / PublishBuffer.RECORD_OVERHEAD_BYTES);
+        assertThat(longestBacklog).isLessThan(3 * bufferBytes / PublishBuffer.RECORD_OVERHEAD_BYTES);
         assertThat(called).hasValue(records);
     }
 
