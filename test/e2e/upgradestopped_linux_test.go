@@ -2,9 +2,11 @@ package e2e
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/archive"
 	"github.com/waxwing-mq/waxwing/cmd/cmdtest"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/harness/clienttest"
 	"github.com/waxwing-mq/waxwing/test/harness/golden"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
@@ -56,6 +59,41 @@ func TestKilledClusterOfVersion3ComesBackWhole(t *testing.T) {
 	}
 
 	s.wantWhole(before, 3)
+}
+
+// TestVersion3ReadsTheTierAfterARollback lets this source move records to the bucket before the upgrade is finalized.
+// Its objects have smaller blocks than those of the commit that froze cluster version 3.
+//
+// Catalogue: U-01.
+func TestVersion3ReadsTheTierAfterARollback(t *testing.T) {
+	suite.Need(t, suite.Full, "U-01")
+	t.Parallel()
+	s := newStoppedUpgrade(t, frozenVersion3)
+	s.journal.end()
+	switchAll := func(program string) {
+		for _, name := range threeNames {
+			s.stop(name)
+		}
+		s.startAll(program, threeNames...)
+	}
+
+	switchAll(s.next)
+	const name = "history"
+	c := s.dialFrom("load0", 0)
+	var want []string
+	for range 500 {
+		body := make([]byte, 4<<10)
+		_, _ = rand.Read(body) // It never fails.
+		s.check(c.Publish(t.Context(), name, client.Record{Body: body}))
+		want = append(want, string(body))
+	}
+	s.tier(name)
+
+	switchAll(s.old)
+	all := client.SubscribeOptions{Topics: []string{name}, From: client.Earliest(), StopAtEnd: true}
+	if got := clienttest.ReadAll(t, clienttest.Subscribe(t, s.dialFrom("load0", 0), all)); !slices.Equal(got, want) {
+		t.Errorf("the %d records that were read differ from the %d that were published", len(got), len(want))
+	}
 }
 
 // TestFirstReleaseUpgradesWithAllNodesStopped follows docs/operations/upgrade.md, after a mistaken attempt at a rolling
