@@ -14,7 +14,7 @@ import java.util.BitSet;
 import java.util.List;
 import org.jspecify.annotations.Nullable;
 
-/** Decodes the frames that brokers send. The fields are read in the order of the tables in PROTOCOL.md. */
+/** Decodes the frames that brokers send. The fields are read in the order of docs/reference/frames.md. */
 @SuppressWarnings("ArrayRecordComponent") // Frames are never compared.
 final class Frames {
     private static final int OUTCOME_UNKNOWN = 2;

@@ -20,7 +20,7 @@ import org.jspecify.annotations.Nullable;
 
 /**
  * Tries each address of the configured servers, and then of the learned ones, until one accepts the client. Attempts
- * overlap, because a frozen node or a firewall leaves an address silent. See MEMBERS in PROTOCOL.md.
+ * overlap, because a frozen node or a firewall leaves an address silent. See MEMBERS in docs/reference/frames.md.
  */
 final class Round {
     private static final long STAGGER_NANOS = TimeUnit.MILLISECONDS.toNanos(250);

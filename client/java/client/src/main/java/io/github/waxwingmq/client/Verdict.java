@@ -8,7 +8,7 @@ import java.nio.charset.CodingErrorAction;
 import java.time.Duration;
 import org.jspecify.annotations.Nullable;
 
-/** How a delivery is settled: the fields op, has_delay, delay_ms and reason of a Settlement in PROTOCOL.md. */
+/** How a delivery is settled: the fields op, has_delay, delay_ms and reason of a Settlement in the frame catalog. */
 record Verdict(int op, @Nullable Duration delay, String reason) {
     private static final int OP_ACK = 1;
     private static final int OP_NACK = 2;
