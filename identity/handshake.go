@@ -14,7 +14,7 @@ import (
 // HandshakeMode lets a benchmark choose what clients otherwise choose themselves. It turns no check off.
 type HandshakeMode struct {
 	Full        bool        // offer no session, like the first client of a process
-	KeyExchange tls.CurveID // the only one to offer; 0 = those of crypto/tls
+	KeyExchange tls.CurveID // the only one to offer; 0 = all that clients offer
 }
 
 type handshakeModeKey struct{}
@@ -24,6 +24,12 @@ type handshakeModeKey struct{}
 func WithHandshakeMode(ctx context.Context, mode HandshakeMode) context.Context {
 	return context.WithValue(ctx, handshakeModeKey{}, mode)
 }
+
+// keyExchanges are the defaults of crypto/tls without plain X25519. With its own list, crypto/tls would also generate a
+// P-384 key for each connection, which takes a sixth of the client's time and which no broker uses. A server without a
+// hybrid key exchange still gets P-384, after one more round trip.
+var keyExchanges = []tls.CurveID{tls.X25519MLKEM768, tls.SecP256r1MLKEM768, tls.SecP384r1MLKEM1024, tls.CurveP384,
+	tls.CurveP521, tls.CurveP256}
 
 // Handshake performs the TLS handshake with a broker's client port over a dialed connection. The broker's certificate
 // must be for serverName. If the handshake fails, the caller must close raw.
@@ -36,6 +42,7 @@ func (s *ClientSource) Handshake(ctx context.Context, raw net.Conn, serverName s
 	conf := source.Config(serverName)
 	verifyOnce(conf)
 
+	conf.CurvePreferences = keyExchanges
 	mode, _ := ctx.Value(handshakeModeKey{}).(HandshakeMode)
 	if mode.KeyExchange != 0 {
 		conf.CurvePreferences = []tls.CurveID{mode.KeyExchange}
