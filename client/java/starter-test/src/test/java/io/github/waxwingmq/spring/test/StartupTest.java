@@ -66,7 +66,10 @@ class StartupTest {
     void anEmptyEnrollmentTokenCountsAsRemoved(TestBroker broker) {
         try (ConfigurableApplicationContext app =
                 start(broker, List.of(), "waxwing.enrollment-token=${REMOVED_TOKEN:}")) {
-            assertThat(app.getBean(WaxwingTemplate.class).send("orders", "first").offset()).isZero();
+            assertThat(app.getBean(WaxwingTemplate.class)
+                            .send("orders", "first")
+                            .offset())
+                    .isZero();
         }
     }
 
@@ -91,7 +94,8 @@ class StartupTest {
 
     @Test
     void twoListenersOfOneGroupFailTheStartup(TestBroker broker) {
-        assertThatThrownBy(() -> start(broker, List.of(Billing.class, SharedGroup.class)).close())
+        assertThatThrownBy(() ->
+                        start(broker, List.of(Billing.class, SharedGroup.class)).close())
                 .hasMessageContainingAll(".bill", ".refund", "are both the listener of group billing");
     }
 
@@ -103,7 +107,8 @@ class StartupTest {
 
     @Test
     void aListenerThatBypassesItsProxyFailsTheStartup(TestBroker broker) {
-        assertThatThrownBy(() -> start(broker, List.of(Billing.class, Caches.class, FinalMethod.class)).close())
+        assertThatThrownBy(() -> start(broker, List.of(Billing.class, Caches.class, FinalMethod.class))
+                        .close())
                 .hasMessageContaining("FinalMethod.bill must not be final");
     }
 }
