@@ -4,6 +4,7 @@ import io.github.waxwingmq.client.internal.BrokerVerifier;
 import java.io.BufferedInputStream;
 import java.io.BufferedOutputStream;
 import java.io.EOFException;
+import java.io.FilterOutputStream;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.OutputStream;
@@ -38,10 +39,39 @@ final class TlsSocket implements AutoCloseable {
     private static final String ALERT = "Received fatal alert";
     private static final String WRONG_PROTOCOL = "no_application_protocol";
 
-    private final Socket tcp = new Socket(Proxy.NO_PROXY);
+    private final TcpSocket tcp = new TcpSocket();
     private final AtomicBoolean heard = new AtomicBoolean();
     private InputStream in = InputStream.nullInputStream();
     private OutputStream out = OutputStream.nullOutputStream();
+
+    /**
+     * Ignores failed writes until the broker has sent a frame. A broker that refuses a certificate sends an alert and
+     * closes while the client is still writing. JSSE would give up at that write, and never read the alert.
+     */
+    private static final class TcpSocket extends Socket {
+        volatile boolean accepted;
+
+        TcpSocket() {
+            super(Proxy.NO_PROXY);
+        }
+
+        @Override
+        public OutputStream getOutputStream() throws IOException {
+            return new FilterOutputStream(super.getOutputStream()) {
+                @Override
+                public void write(byte[] bytes, int offset, int length) throws IOException {
+                    try {
+                        out.write(bytes, offset, length);
+                    } catch (IOException e) {
+                        // Otherwise a read follows, and fails with the better reason.
+                        if (accepted) {
+                            throw e;
+                        }
+                    }
+                }
+            };
+        }
+    }
 
     /** Returns the addresses of a server, beginning at a random one. */
     static List<InetAddress> resolve(Server server) {
@@ -107,6 +137,8 @@ final class TlsSocket implements AutoCloseable {
         if (length == 0 || length > FRAME_BYTES_MAX) {
             throw new WaxwingException(ErrorCode.MALFORMED, "the broker sent a frame of " + length + " bytes");
         }
+
+        tcp.accepted = true;
         return Frames.decode(readFully((int) length));
     }
 

@@ -12,6 +12,7 @@ import io.github.waxwingmq.client.internal.PrivateKeys;
 import io.github.waxwingmq.client.testing.TestBroker;
 import io.github.waxwingmq.client.testing.WaxwingExtension;
 import java.io.IOException;
+import java.net.InetAddress;
 import java.nio.file.Files;
 import java.nio.file.Path;
 import java.nio.file.StandardCopyOption;
@@ -29,6 +30,7 @@ import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Base64;
 import java.util.List;
+import java.util.Map;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CountDownLatch;
 import org.junit.jupiter.api.Test;
@@ -310,6 +312,30 @@ class CertificateTest {
             assertThat(assertFails(WaxwingException.class, ErrorCode.TLS, misnamed::connect))
                     .hasMessageContaining("not valid for the name other.example.org");
             assertThat(misnamed.state()).isEqualTo(ConnectionState.REFUSED);
+        }
+    }
+
+    @Test
+    void aCertificateFromAnotherCaIsRefusedAtEachAttempt(TestBroker broker) throws Exception {
+        try (TestBroker other = TestBroker.start()) {
+            ClientBuilder builder = other.clientBuilder()
+                    .servers(broker.servers())
+                    .caFile(Path.of(broker.environment().get("WAXWING_CA")));
+            Settings settings = new SettingsResolver(builder, Map.of()).resolve();
+            Credentials credentials = new FileCredentials(settings).load();
+            Servers servers = new Servers(settings.servers());
+            Server server = servers.configured(false).get(0);
+            InetAddress address = InetAddress.getByName(server.host());
+            Dialer dialer = new Dialer(settings, servers, "test", false);
+
+            // The broker's close races with the rest of the client's handshake.
+            for (int i = 0; i < 10; i++) {
+                assertThat(assertFails(
+                                WaxwingException.class,
+                                ErrorCode.TLS,
+                                () -> dialer.dial(new TlsSocket(), server, address, credentials)))
+                        .hasMessageContaining("the broker refused this client");
+            }
         }
     }
 
