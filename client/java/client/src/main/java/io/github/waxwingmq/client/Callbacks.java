@@ -1,6 +1,7 @@
 package io.github.waxwingmq.client;
 
 import io.github.waxwingmq.client.internal.Threads;
+import java.time.Duration;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
 import java.util.concurrent.CountDownLatch;
@@ -60,12 +61,20 @@ final class Callbacks implements Executor {
         headAtLastTick = head;
     }
 
-    /** Waits until the tasks so far have run. It gives up if the application blocks them all. */
-    void awaitIdle() throws InterruptedException {
+    /** Waits until the tasks so far have run. Every 5 s, it gives up if none has started or the timeout has passed. */
+    void awaitIdle(Duration timeout) throws InterruptedException {
+        long start = System.nanoTime();
         CountDownLatch reached = new CountDownLatch(1);
         execute(reached::countDown);
-        if (!reached.await(IDLE_WAIT_SECONDS, TimeUnit.SECONDS)) {
-            LOG.warn("callbacks are still running while the client closes");
+
+        int before = waiting.get();
+        while (!reached.await(IDLE_WAIT_SECONDS, TimeUnit.SECONDS)) {
+            int left = waiting.get();
+            if (left >= before || timeout.compareTo(Duration.ofNanos(System.nanoTime() - start)) <= 0) {
+                LOG.warn("{} callbacks have not finished, but the client closes", left);
+                return;
+            }
+            before = left;
         }
     }
 

@@ -328,10 +328,10 @@ final class Link {
     }
 
     /** Ends the threads after {@link #close}. The caller must not hold the lock. */
-    void awaitThreads() throws InterruptedException {
+    void awaitThreads(Duration callbackTimeout) throws InterruptedException {
         try {
             connector.close();
-            callbacks.awaitIdle();
+            callbacks.awaitIdle(callbackTimeout);
         } finally {
             timer.shutdownNow();
             callbacks.shutdown();

@@ -241,8 +241,9 @@ public final class WaxwingClient implements AutoCloseable {
 
     /**
      * Stops all workers gracefully, and then waits for open publishes. Those that have no outcome after the timeout or
-     * an interrupt fail with {@code CLOSED}. Further calls of this method wait for the first. A handler must leave
-     * the call to another thread, or it waits for itself until the grace period ends.
+     * an interrupt fail with {@code CLOSED}. Their callbacks then get the timeout again, unless one blocks for 5 s.
+     * Further calls of this method wait for the first. A handler must leave the call to another thread, or it waits for
+     * itself until the grace period ends.
      *
      * @throws WaxwingException if asynchronous publishes have failed whose results were never read. The client is
      *     closed anyway.
@@ -287,7 +288,7 @@ public final class WaxwingClient implements AutoCloseable {
         link.close(WaxwingException.closed());
         handlerThreads.shutdown();
         try {
-            link.awaitThreads();
+            link.awaitThreads(publishTimeout);
         } catch (InterruptedException e) {
             interrupted = true;
         }

@@ -144,6 +144,25 @@ class PublishTest {
     }
 
     @Test
+    void closingWaitsForSlowCallbacks(TestBroker broker) {
+        int records = 700;
+        AtomicInteger called = new AtomicInteger();
+
+        try (WaxwingClient client =
+                broker.clientBuilder().timeout(Fixtures.PATIENCE).build()) {
+            for (int i = 0; i < records; i++) {
+                // Together they take longer than a blocked callback may hold up the close.
+                var unused = client.publishAsync(record("t", "").build()).thenRun(() -> {
+                    LockSupport.parkNanos(10_000_000);
+                    called.incrementAndGet();
+                });
+            }
+        }
+
+        assertThat(called).hasValue(records);
+    }
+
+    @Test
     void closingWaitsForOpenRecordsAndRejectsLaterOnes(TestBroker broker, WaxwingClient reader) {
         WaxwingClient client = broker.clientBuilder().build();
         CompletableFuture<Ack> open = client.publishAsync(record("t", "open").build());
