@@ -1,6 +1,7 @@
 import { type Theme, useData } from "vitepress";
 import DefaultTheme from "vitepress/theme";
 import { defineComponent, h, onMounted, ref, watchEffect } from "vue";
+import "./style.css";
 
 /** Renders a Mermaid diagram in the browser. Mermaid is large, so only pages with a diagram load it. */
 const Diagram = defineComponent({
