@@ -122,6 +122,9 @@ final class FileRenewal implements Renewal {
 
     /** The token works only once, so whatever would prevent storing the result must show before it is sent. */
     private void checkBeforeEnrollment(EnrollmentToken token) throws IOException, GeneralSecurityException {
+        if (rootsFile.equals(certificateFile) || rootsFile.equals(keyFile)) {
+            throw new IOException(rootsFile + " is the CA file, and also the certificate or key file; use three files");
+        }
         if (!Files.isWritable(certificateFile.getParent())) {
             throw new IOException("the directory of " + certificateFile + " is not writable");
         }

@@ -103,6 +103,19 @@ class CertificateTest {
     }
 
     @Test
+    void enrollmentRefusesOneFileForTheCertificateAndTheRoots(TestBroker broker) throws Exception {
+        String token = createToken(broker, "1h");
+        Path shared = directory.resolve("pki/me.crt");
+
+        try (WaxwingClient client =
+                withOwnFiles(broker).caFile(shared).enrollmentToken(token).build()) {
+            assertThat(assertFails(WaxwingException.class, ErrorCode.OPTIONS, client::connect))
+                    .hasMessageContaining("use three files");
+        }
+        assertThat(shared).doesNotExist();
+    }
+
+    @Test
     void aRunningHandlerOutlivesItsCertificate(TestBroker broker, WaxwingClient admin) throws Exception {
         Fixtures.fill(admin, GroupSettings.defaults().maxDeliver(1), "slow");
         CompletableFuture<Delivery> started = new CompletableFuture<>();
