@@ -15,12 +15,7 @@ final class Cli {
     static String run(TestBroker broker, String... arguments) throws IOException, InterruptedException {
         List<String> command = new ArrayList<>(List.of(TestBroker.binary()));
         command.addAll(List.of(arguments));
-        ProcessBuilder builder = new ProcessBuilder(command);
-        builder.environment().keySet().removeIf(name -> name.startsWith("WAXWING_"));
-        builder.environment().putAll(broker.environment());
-        builder.environment().put("WAXWING_TIMEOUT", "2m");
-
-        Process process = builder.start();
+        Process process = process(broker, command).start();
         process.getOutputStream().close();
         String output = new String(process.getInputStream().readAllBytes(), UTF_8);
         String errors = new String(process.getErrorStream().readAllBytes(), UTF_8);
@@ -28,6 +23,15 @@ final class Cli {
                 .as("the exit code of waxwing %s: %s", arguments[0], errors)
                 .isZero();
         return output.strip();
+    }
+
+    /** Prepares a process that finds the broker through its environment. */
+    static ProcessBuilder process(TestBroker broker, List<String> command) {
+        ProcessBuilder builder = new ProcessBuilder(command);
+        builder.environment().keySet().removeIf(name -> name.startsWith("WAXWING_"));
+        builder.environment().putAll(broker.environment());
+        builder.environment().put("WAXWING_TIMEOUT", "2m");
+        return builder;
     }
 
     /** Sends a signal, such as "HUP", to a broker of one node. */
