@@ -305,7 +305,7 @@ linters:
       - path: ^(contrib|deploy|bench/peers|test/(browsertest|compat|kafkaclients|kubernetes|openapiclient|s3|soak))/
         linters: [depguard, forbidigo]
       - path: ^examples/bridge/
-        linters: [depguard, forbidigo]
+        linters: [depguard]
 
       # The owners of the forbidden calls.
       - path: ^(cmd/(waxwing|internal)|examples|test/harness/(powercut/cmd|report|sleepers))/

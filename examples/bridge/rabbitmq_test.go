@@ -97,6 +97,7 @@ func startRabbitMQ(t *testing.T) *amqp.Channel {
 
 	// RabbitMQ would otherwise start an epmd that outlives the test.
 	for _, program := range []string{"epmd", "rabbitmq-server"} {
+		//nolint:forbidigo // The harnesses start only Waxwing, not RabbitMQ.
 		process, err := launch.Spawn(launch.Options{Binary: program, Env: env, Stderr: t.Output()})
 		if err != nil {
 			t.Fatal(err)
