@@ -85,7 +85,10 @@ final class ObservationTracer implements Tracer {
         observation.start();
         try (Observation.Scope scope = observation.openScope()) {
             T result = handler.call();
-            observation.lowCardinalityKeyValue(OUTCOME, "done");
+
+            // A canceled record is delivered again, even if its handler returns normally.
+            boolean canceled = record instanceof Delivery delivery && delivery.isCanceled();
+            observation.lowCardinalityKeyValue(OUTCOME, canceled ? "failed" : "done");
             return result;
         } catch (PostponeException e) {
             observation.lowCardinalityKeyValue(OUTCOME, "postponed");

@@ -45,6 +45,17 @@ class ObservabilityTest {
         }
     }
 
+    static class Sleeper {
+        @WaxwingListener(group = "billing", timeLimit = "100ms")
+        void sleep(String order) {
+            try {
+                Thread.sleep(60_000);
+            } catch (InterruptedException e) {
+                Thread.currentThread().interrupt();
+            }
+        }
+    }
+
     /** The indicator's interface differs between Spring Boot 3 and 4. */
     private static String health(ConfigurableApplicationContext app) {
         Object health = ReflectionTestUtils.invokeMethod(app.getBean("waxwingHealthIndicator"), "health");
@@ -95,6 +106,18 @@ class ObservabilityTest {
             assertThat(meters.get("waxwing.connected").gauge().value()).isOne();
             assertThat(meters.get("waxwing.certificate.remaining").gauge().value())
                     .isPositive();
+        }
+    }
+
+    @Test
+    void aCanceledListenerThatReturnsCountsAsFailed(TestBroker broker, WaxwingClient other) {
+        try (ConfigurableApplicationContext app = start(broker, List.of(Billing.class, Sleeper.class))) {
+            other.publish("orders", "order");
+
+            MeterRegistry meters = app.getBean(MeterRegistry.class);
+            eventually(() -> assertThat(meters.find("waxwing.process").timers()).isNotEmpty());
+            assertThat(meters.get("waxwing.process").timer().getId().getTag("outcome"))
+                    .isEqualTo("failed");
         }
     }
 
