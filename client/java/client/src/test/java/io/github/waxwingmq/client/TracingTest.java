@@ -9,6 +9,7 @@ import io.opentelemetry.api.common.AttributeKey;
 import io.opentelemetry.api.trace.StatusCode;
 import io.opentelemetry.sdk.testing.junit5.OpenTelemetryExtension;
 import io.opentelemetry.sdk.trace.data.SpanData;
+import java.time.Duration;
 import java.util.concurrent.CompletableFuture;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
@@ -59,6 +60,25 @@ class TracingTest {
         assertThat(process.getAttributes().get(AttributeKey.stringKey("messaging.consumer.group.name")))
                 .isEqualTo("workers");
         assertThat(span("send results").getParentSpanId()).isEqualTo(process.getSpanId());
+    }
+
+    @Test
+    void aCanceledHandlerThatReturnsHasAnError(TestBroker broker) {
+        try (WaxwingClient client = tracedClient(broker)) {
+            Fixtures.fill(client, GroupSettings.defaults(), "job");
+            CompletableFuture<Void> interrupted = new CompletableFuture<>();
+
+            client.consume("workers", WorkerOptions.concurrency(1).withTimeLimit(Duration.ofMillis(100)), delivery -> {
+                try {
+                    Thread.sleep(60_000);
+                } catch (InterruptedException e) {
+                    interrupted.complete(null);
+                }
+            });
+            interrupted.join();
+        }
+
+        assertThat(span("process jobs").getStatus().getStatusCode()).isEqualTo(StatusCode.ERROR);
     }
 
     @Test

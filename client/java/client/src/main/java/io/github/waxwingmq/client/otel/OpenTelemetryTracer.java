@@ -23,6 +23,7 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CancellationException;
 import org.jspecify.annotations.Nullable;
 
 /**
@@ -115,7 +116,13 @@ public final class OpenTelemetryTracer implements Tracer {
         }
 
         try (Scope scope = parent.with(span).makeCurrent()) {
-            return handler.call();
+            T result = handler.call();
+
+            // A canceled record is delivered again, even if its handler returns normally.
+            if (record instanceof Delivery delivery && delivery.isCanceled()) {
+                setError(span, new CancellationException("the delivery was canceled"));
+            }
+            return result;
         } catch (Exception | Error e) {
             if (!(e instanceof PostponeException)) {
                 setError(span, e);
