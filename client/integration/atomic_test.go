@@ -7,6 +7,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
@@ -196,4 +198,28 @@ func TestAtomicThroughCuts(t *testing.T) {
 		t.Errorf("only %d connections: the test cut too little", dialer.count())
 	}
 	t.Logf("%d connections", dialer.count())
+}
+
+// Unlike a Kafka transaction, an atomic publish has no open phase in which it hides its own records or later ones.
+func TestAtomicPublishDelaysNoReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c := memoryNode(t)
+		topics := []string{"a", "b"}
+		for _, name := range topics {
+			check(t, errOf(c.Topics().Create(t.Context(), name, client.TopicSpec{})))
+		}
+		sub := subscribe(t, c, client.SubscribeOptions{Topics: topics})
+
+		began := time.Now()
+		check(t, errOf(c.PublishAtomic(t.Context(), to("a", "atomic"), to("b", "atomic"))))
+		publish(t, c, "a", client.Record{Body: []byte("later")})
+		for range 3 {
+			check(t, errOf(sub.Next(t.Context())))
+		}
+
+		// Virtual time passes only while something waits for a timer.
+		if took := time.Since(began); took != 0 {
+			t.Errorf("the records arrived after %v, want no delay", took)
+		}
+	})
 }

@@ -88,3 +88,20 @@ func TestCreateIfMissing(t *testing.T) {
 		}
 	}
 }
+
+// A limit of 0 deletes nothing, which TestRetainRecordsAndBytes in package cluster checks.
+func TestNewTopicsHaveNoRetentionLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c := memoryNode(t)
+		check(t, errOf(c.Topics().Create(t.Context(), "declared", client.TopicSpec{})))
+		publish(t, c, "automatic", client.Record{})
+
+		for _, name := range []string{"declared", "automatic"} {
+			info, err := c.Topics().Get(t.Context(), name)
+			check(t, err)
+			if info.MaxAge != 0 || info.MaxBytes != 0 || info.MaxRecords != 0 || info.Queue || info.Compact {
+				t.Errorf("topic %s has the settings %+v, want none that deletes records", name, info.TopicSpec)
+			}
+		}
+	})
+}

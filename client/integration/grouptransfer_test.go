@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -82,4 +83,32 @@ func TestGroupSurvivesLeadershipTransfers(t *testing.T) {
 			}
 		}
 	})
+}
+
+// The pause is longest for a record whose member is gone, because the new leader waits for that member to claim it.
+func TestLeaderChangePausesDeliveryForAbout5Seconds(t *testing.T) {
+	suite.Need(t, suite.Full)
+	for name, change := range map[string]func(*testCluster){
+		"transfer": func(s *testCluster) { s.Leader().Replica.TransferLeadership(s.t.Context()) },
+		"crash":    (*testCluster).killLeader,
+	} {
+		t.Run(name, func(t *testing.T) {
+			withCluster(t, func(t *testing.T, s *testCluster) {
+				s.createClusterGroup(1, client.GroupSpec{AckWait: time.Hour})
+				follower := s.follower()
+				holder := follower.Dial(t, "holder")
+				holder.Send(&protocol.Consume{Sub: 1, Group: "billing", Window: 1})
+				time.Sleep(time.Second)
+				waiting := s.member(follower, 1)
+
+				holder.Close()
+				began := time.Now()
+				change(s)
+				next(t, waiting)
+				if took := time.Since(began); took < 4*time.Second || took > 6*time.Second {
+					t.Errorf("the record was delivered after %v, want about 5 s", took)
+				}
+			})
+		})
+	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -72,6 +73,46 @@ func TestIdempotencyKeyAmongOtherCalls(t *testing.T) {
 		scheduled, stored := len(waiting(t, c, false)), len(bodiesOf(t, c, "orders"))
 		if scheduled != 4 || stored != 4 {
 			t.Errorf("%d records are scheduled and %d stored, want 4 and 4", scheduled, stored)
+		}
+	})
+}
+
+func TestIdempotencyKeyIsRememberedForTenMinutes(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		_, c := memoryNode(t)
+		key := client.IdempotencyKey("order-1")
+		check(t, errOf(c.Publish(t.Context(), "orders", client.Record{}, key)))
+
+		time.Sleep(10*time.Minute - time.Second)
+		ack, err := c.Publish(t.Context(), "orders", client.Record{}, key)
+		if err != nil || !ack.Duplicate || ack.Offset != 0 {
+			t.Errorf("a second before the end: got %+v, %v; want a duplicate at offset 0", ack, err)
+		}
+
+		time.Sleep(2 * time.Second)
+		ack, err = c.Publish(t.Context(), "orders", client.Record{}, key)
+		if err != nil || ack.Duplicate || ack.Offset != 1 {
+			t.Errorf("a second after the end: got %+v, %v; want a new record at offset 1", ack, err)
+		}
+	})
+}
+
+// A duplicate would tell the publisher that its record is stored, although it was deleted with the topic.
+func TestIdempotencyKeyConflictsInARecreatedTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c := memoryNode(t)
+		key := client.IdempotencyKey("order-1")
+		check(t, errOf(c.Publish(t.Context(), "orders", client.Record{}, key)))
+		check(t, c.Topics().Delete(t.Context(), "orders"))
+		check(t, errOf(c.Topics().Create(t.Context(), "orders", client.TopicSpec{})))
+
+		ack, err := c.Publish(t.Context(), "orders", client.Record{}, key)
+		if !errors.Is(err, client.ErrConflict) {
+			t.Errorf("got %+v, %v; want a conflict", ack, err)
+		}
+		if bodies := bodiesOf(t, c, "orders"); len(bodies) != 0 {
+			t.Errorf("the new topic has %d records, want none", len(bodies))
 		}
 	})
 }

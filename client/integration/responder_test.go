@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -275,6 +276,23 @@ func TestResponderMoves(t *testing.T) {
 		time.Sleep(20 * time.Second)
 		if _, err := shop.Request(t.Context(), "prices", client.Record{}); err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+// Everything that a node stores goes through its Raft log.
+func TestRequestsAreNeverStored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, c := memoryNode(t)
+		publish(t, c, "prices", client.Record{Body: []byte("published")}) // A topic could take the requests.
+		respond(t, c, "prices", client.RespondOptions{}, echo)
+		synctest.Wait()
+
+		before := n.Replica.View().Applied()
+		check(t, errOf(c.Request(t.Context(), "prices", client.Record{Body: []byte("requested")})))
+		time.Sleep(time.Second) // A copy could be stored in the background.
+		if entries := n.Replica.View().Applied() - before; entries != 0 {
+			t.Errorf("a request has added %d Raft entries, want none", entries)
 		}
 	})
 }

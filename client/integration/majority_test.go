@@ -1,0 +1,81 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
+)
+
+// isolate cuts a node off from the other nodes. Its clients still reach it.
+func (c *testCluster) isolate(n *brokertest.Node) (reconnect func()) {
+	eachLink := func(change func(from, to string)) {
+		for _, other := range c.IDs {
+			if other != n.ID {
+				change(n.ID, other)
+				change(other, n.ID)
+			}
+		}
+	}
+
+	eachLink(c.Peers.Hold)
+	return func() { eachLink(c.Peers.Release) }
+}
+
+// dialOnly connects a client that cannot move to another node.
+func (c *testCluster) dialOnly(n *brokertest.Node) *client.Client {
+	return c.dial(n, func(o *client.Options) {
+		o.Servers = []string{n.Addr}
+		o.StayOnServer = true
+	})
+}
+
+func TestGroupAcknowledgementNeedsAMajority(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withCluster(t, func(t *testing.T, s *testCluster) {
+		s.createClusterGroup(1, client.GroupSpec{})
+		leader := s.Leader()
+		job := next(t, openConsumer(t, s.dialOnly(leader), 1))
+
+		reconnect := s.isolate(leader)
+		defer reconnect()
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+		defer cancel()
+
+		err := job.AckSync(ctx)
+		if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); !unknown {
+			t.Errorf("on a leader without followers: got %v, want an unknown outcome", err)
+		}
+	})
+}
+
+func TestLocalReadsAreStaleForAtMost15Seconds(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withCluster(t, func(t *testing.T, s *testCluster) {
+		writer := s.dialOnly(s.Leader())
+		publish(t, writer, "orders", client.Record{})
+		follower := s.follower()
+		topics := s.dialOnly(follower).Topics()
+		check(t, errOf(topics.Get(t.Context(), "orders"))) // The follower now has the first record.
+
+		reconnect := s.isolate(follower)
+		defer reconnect()
+		publish(t, writer, "orders", client.Record{})
+
+		time.Sleep(5 * time.Second)
+		info, err := topics.Local().Get(t.Context(), "orders")
+		if err != nil || info.Records != 1 {
+			t.Errorf("after 5 s: got %d records, %v; want the one from before the isolation", info.Records, err)
+		}
+
+		time.Sleep(10 * time.Second)
+		info, err = topics.Local().Get(t.Context(), "orders")
+		if !errors.Is(err, client.ErrNoQuorum) {
+			t.Errorf("after 15 s: got %d records, %v; want no quorum", info.Records, err)
+		}
+	})
+}
