@@ -1,14 +1,19 @@
 package kafka_test
 
 import (
+	"fmt"
+	"net"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/api"
 	"github.com/waxwing-mq/waxwing/broker/node"
 	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 // A follower may not have heard of a new topic yet. It must ask the leader before it says that the topic is unknown.
@@ -45,5 +50,28 @@ func TestLaggingNodeCallsNoTopicUnknown(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		createUnseen("unconfirmed-too", 6*time.Second)
 		want(t, consumer.commit("unconfirmed-too", 0, ""), api.CoordinatorNotAvailable)
+	})
+}
+
+// The follower hears its leader, but its own requests to that leader fail.
+func TestMetadataIsLocalWhileTheLeaderDoesNotRespond(t *testing.T) {
+	suite.Need(t, suite.Check)
+	l := &links{conns: map[string][]net.Conn{}}
+	inWorld(t, brokertest.Options{Nodes: 3, Change: l.install}, func(t *testing.T, w *world) {
+		follower := w.Followers()[0]
+		native := follower.Dial(t, "app")
+		k := kafkatest.Dial(t, follower, "app")
+		linearizable := &protocol.TopicGet{Name: "b", After: protocol.AfterLinearizable}
+		want(t, brokertest.Code(native.Request(linearizable)), 0)
+
+		l.isolate("from " + follower.PeerAddr())
+		defer l.isolate("")
+		want(t, brokertest.Code(native.Request(linearizable)), protocol.CodeNoQuorum)
+
+		var names []string
+		for _, found := range kafkatest.Do[*kmsg.MetadataResponse](k, &kmsg.MetadataRequest{Version: 9}).Topics {
+			names = append(names, *found.Topic)
+		}
+		want(t, fmt.Sprint(names), "[a b]")
 	})
 }

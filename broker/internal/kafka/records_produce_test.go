@@ -262,3 +262,25 @@ func TestNodesShareNoCompressor(t *testing.T) {
 		})
 	}
 }
+
+func TestLast16BatchesOfAProducerAreRemembered(t *testing.T) {
+	inWorld(t, brokertest.Options{}, func(t *testing.T, w *world) {
+		const sent, remembered = 20, 16
+		k := kafkatest.Dial(t, w.Leader(), "app")
+		for sequence := range int32(sent) {
+			want(t, produce(k, "a", numbered(1, sequence, kmsg.Record{})).ErrorCode, 0)
+		}
+
+		for sequence := int32(sent - remembered); sequence < sent; sequence++ {
+			a := produce(k, "a", numbered(1, sequence, kmsg.Record{}))
+			if a.ErrorCode != 0 || a.BaseOffset != int64(sequence) {
+				t.Errorf("batch %d again: got code %d and offset %d, want its first offset", sequence, a.ErrorCode,
+					a.BaseOffset)
+			}
+		}
+
+		forgotten := produce(k, "a", numbered(1, sent-remembered-1, kmsg.Record{}))
+		want(t, forgotten.ErrorCode, api.OutOfOrderSequenceNumber)
+		want(t, len(fetch(t, k, "a", 0).records), sent)
+	})
+}
