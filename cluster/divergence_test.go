@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -99,6 +101,17 @@ func (f *forkingCluster) wantEnded(ids ...string) {
 	}
 }
 
+// wantInRaftLog checks that a stopped node has kept an entry, of which it may have the only copy.
+func (f *forkingCluster) wantInRaftLog(id, text string) {
+	f.t.Helper()
+	for _, file := range must(filepath.Glob(filepath.Join(f.dir(id), "raft", "*.wal"))) {
+		if bytes.Contains(must(os.ReadFile(file)), []byte(text)) {
+			return
+		}
+	}
+	f.t.Errorf("the Raft log of %s has no entry with %q", id, text)
+}
+
 func (f *forkingCluster) conflicts(id string) float64 {
 	for _, family := range must(f.registries[id].Gather()) {
 		if family.GetName() == "waxwing_cluster_history_conflicts_total" {
@@ -113,8 +126,9 @@ func TestOutvotedNodeEnds(t *testing.T) {
 	for _, id := range []string{"n3", "n4"}[:suite.Pick(1, 2, 2)] {
 		inForkingCluster(t, []string{id}, func(t *testing.T, f *forkingCluster) {
 			createTopic(t, f.nodes["n1"].Replica, "fork.00")
-			time.Sleep(5 * time.Second)
+			time.Sleep(1100 * time.Millisecond) // Nodes compare every second.
 			f.wantEnded(id)
+			f.wantInRaftLog(id, "fork."+id)
 			if f.conflicts("n1") == 0 {
 				t.Error("the leader raises no alert")
 			}
