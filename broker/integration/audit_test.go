@@ -4,10 +4,15 @@ import (
 	"bytes"
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/waxwing-mq/waxwing/broker/audit"
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -148,4 +153,43 @@ func TestAuditLogHasEachDecisionOnce(t *testing.T) {
 	if len(got) > 0 {
 		t.Errorf("too many: %v", got)
 	}
+}
+
+// An operator must be able to delete topics and revoke clients while the disk refuses the audit log.
+func TestChangeTakesEffectWhileItsAuditLineWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		n := brokertest.Start(t, brokertest.Options{Memory: true, Dir: dir, Audit: &audit.Options{Writer: io.Discard}})
+		admin := n.Dial(t, "admin")
+		changes := filepath.Join(dir, audit.ChangesDir)
+		move := func(from, to string) {
+			synctest.Wait()
+			if err := os.Rename(from, to); err != nil {
+				t.Fatal(err)
+			}
+		}
+		isLogged := func() bool {
+			time.Sleep(2 * time.Second) // The log retries every second.
+			synctest.Wait()
+			files, _ := filepath.Glob(changes + "*/*") // under either name of the folder
+			return slices.ContainsFunc(files, func(name string) bool {
+				text, err := os.ReadFile(name)
+				if err != nil {
+					t.Fatal(err)
+				}
+				return bytes.Contains(text, []byte("orders"))
+			})
+		}
+
+		move(changes, changes+".away")
+		mustSucceed(t, admin, &protocol.TopicCreate{Name: "orders"})
+		if isLogged() {
+			t.Fatal("the change is logged although the folder is away, so the test proves nothing")
+		}
+
+		move(changes+".away", changes)
+		if !isLogged() {
+			t.Error("the change is not logged after the folder has returned")
+		}
+	})
 }

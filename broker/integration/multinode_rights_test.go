@@ -5,6 +5,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/protocol"
@@ -346,6 +347,39 @@ func TestLostRightStopsPublishesOnALaggingNode(t *testing.T) {
 		got, ok := admin.Request(&protocol.TopicGet{Name: "orders"}).(*protocol.Topic)
 		if !ok || got.Info.Offsets[0].Next != 1 {
 			t.Errorf("the log has it: %#v", got)
+		}
+	})
+}
+
+// The subscribers send no request that could make their node catch up, so the change must reach it unasked.
+func TestPolicyChangeEndsSubscriptionsOnEachNodeWithinASecond(t *testing.T) {
+	suite.Need(t, suite.Check)
+	synctest.Test(t, func(t *testing.T) {
+		s := brokertest.StartCluster(t, brokertest.Options{Nodes: 3, Memory: true, Distance: 20 * time.Millisecond,
+			Policy: brokertest.PolicyFor("user", "subscribe", "orders")})
+		admin := s.AwaitLeader().Dial(t, "admin")
+		mustSucceed(t, admin, &protocol.TopicCreate{Name: "orders"})
+
+		subscribers := map[string]*brokertest.Raw{}
+		for id, n := range s.Nodes {
+			subscribers[id] = n.Dial(t, "user")
+			mustSucceed(t, subscribers[id], &protocol.Subscribe{Sub: 1, Patterns: []string{"orders"},
+				After: protocol.AfterLinearizable})
+		}
+
+		began := time.Now()
+		withoutOrders := brokertest.PolicyFor("user", "subscribe", "other")
+		mustSucceed(t, admin, &protocol.PolicyApply{Expect: 1, Document: []byte(withoutOrders)})
+		for id, subscriber := range subscribers {
+			for {
+				e, ok := subscriber.Receive().(*protocol.Event)
+				if ok && e.Type == protocol.EventSubClosed && e.Code == protocol.CodeDenied {
+					break
+				}
+			}
+			if took := time.Since(began); took > time.Second {
+				t.Errorf("%s ended the subscription after %v, want at most a second", id, took)
+			}
 		}
 	})
 }
