@@ -53,7 +53,7 @@ func (l *Log) RunChanges(ctx context.Context, dir string, source *identity.Sourc
 
 		switch {
 		case err != nil && !failed:
-			l.options.Logger.Error("audit log: writing fails, so changes wait; check the disk; the node tries again",
+			l.options.Logger.Error("audit log: writing fails, so lines wait in memory; check the disk; the node tries again",
 				"folder", dir, "error", err)
 		case err == nil && failed:
 			l.options.Logger.Warn("audit log: writing works again", "folder", dir)
