@@ -1,5 +1,5 @@
 # Tests, builds, signs and publishes the release of a tag. Started by hand, it is a dry run that publishes nothing.
-# It has not run on GitHub yet. "Make a release" in CONTRIBUTING.md says what it needs.
+# It has not run on GitHub yet. docs/internals/publishing.md says what it needs.
 name: release
 on:
   push:

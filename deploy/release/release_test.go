@@ -134,7 +134,8 @@ func blocksOf(t *testing.T, file string) (blocks []string) {
 		t.Fatal(err)
 	}
 
-	for _, m := range regexp.MustCompile("(?s)```\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
+	// Only the blocks with a prompt run here. Verifying signatures needs a published release.
+	for _, m := range regexp.MustCompile("(?s)```\n(\\$ .*?)```").FindAllStringSubmatch(string(page), -1) {
 		blocks = append(blocks, strings.ReplaceAll("\n"+m[1], "\n$ ", "\n"))
 	}
 	if len(blocks) != 4 {
