@@ -283,9 +283,10 @@ fuzz-long:
 
 # No check runs these as they are.
 
-soak: ## all features at once, under random faults for SOAKTIME; SOAKENDING=failover or restore chooses how it ends
+soak: ## all features under random faults for SOAKTIME; docs/internals/soak.md has the other variables; needs root
 	$(GO) vet -C test/soak .
-	$(GO) test -C test/soak -v -timeout 0 . -soak.time $(SOAKTIME) -soak.ending '$(SOAKENDING)'
+	$(GO) test -C test/soak -v -timeout 0 . -soak.time $(SOAKTIME) -soak.ending '$(SOAKENDING)' \
+		-soak.dir '$(abspath $(SOAKDIR))' -soak.from '$(SOAKFROM)'
 
 fuzz: ## every fuzz target for FUZZTIME
 	@.ci/fuzz $(FUZZTIME)

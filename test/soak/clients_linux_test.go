@@ -108,11 +108,6 @@ func (h *httpsClient) read(ctx context.Context, id, cursor string) ([]line, erro
 
 // kafkaOptions returns the options of a Kafka client that soon turns away from a node that does not answer.
 func (s *site) kafkaOptions(ids []string, more ...kgo.Opt) []kgo.Opt {
-	var seeds []string
-	for _, id := range ids {
-		seeds = append(seeds, s.Address(id).Kafka)
-	}
-
 	dialer := tls.Dialer{NetDialer: &net.Dialer{Timeout: requestTimeout}, Config: s.tlsConfig("kafka")}
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		conn, err := dialer.DialContext(ctx, network, address)
@@ -122,7 +117,7 @@ func (s *site) kafkaOptions(ids []string, more ...kgo.Opt) []kgo.Opt {
 		return conn, err
 	}
 
-	return append(more, kgo.SeedBrokers(seeds...), kgo.Dialer(dial), kgo.RequestTimeoutOverhead(requestTimeout),
+	return append(more, kafkaSeeds(ids), kgo.Dialer(dial), kgo.RequestTimeoutOverhead(requestTimeout),
 		kgo.MetadataMinAge(300*time.Millisecond), kgo.MetadataMaxAge(3*time.Second), kgo.FetchMaxWait(time.Second),
 		kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()))
@@ -132,4 +127,19 @@ func (s *site) dialKafka(ids []string, more ...kgo.Opt) *kgo.Client {
 	c, err := kgo.NewClient(s.kafkaOptions(ids, more...)...)
 	s.must(err)
 	return c
+}
+
+// dialDefaultKafka returns a client with only its addresses, its certificate and the given options.
+func (l *load) dialDefaultKafka(more ...kgo.Opt) *kgo.Client {
+	c, err := kgo.NewClient(append(more, kafkaSeeds(l.members), kgo.DialTLSConfig(l.tlsConfig("kafka")))...)
+	l.must(err)
+	return c
+}
+
+func kafkaSeeds(ids []string) kgo.Opt {
+	var seeds []string
+	for _, id := range ids {
+		seeds = append(seeds, addressOf(id).Kafka)
+	}
+	return kgo.SeedBrokers(seeds...)
 }

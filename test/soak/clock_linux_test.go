@@ -12,13 +12,10 @@ import (
 // outage is how long no node runs. It is far more than clockError.
 const outage = 20 * time.Second
 
-// clockError is how far log time may be behind without a jump.
-const clockError = 3 * time.Second
-
-// coldStart stops all nodes under load. It restarts the elder, so the levels must have been checked.
-func coldStart(l *load) {
-	l.logf("all nodes stop")
-	l.kill(nodes...)
+// blackout cuts the power of all nodes under load. It restarts the elder, so the levels must have been checked.
+func blackout(l *load) {
+	l.logf("all nodes lose power")
+	l.cutPower(nodes...)
 	tick.Pause(l.ctx, outage)
 	l.spawn(nodes...)
 	l.checkLogTime()

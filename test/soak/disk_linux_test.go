@@ -3,10 +3,8 @@ package soak
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/internal/tick"
@@ -17,29 +15,38 @@ import (
 // mountDisks puts each data directory on an ext4 whose reserved blocks the node cannot use. Call it before the cluster
 // is made, so that the nodes end before their disks do.
 func (s *site) mountDisks(dir string) {
-	if err := powercut.Missing(s.t.TempDir()); err != nil {
-		fmt.Println("SKIP the full disks of the soak:", err)
-		return
-	}
-
 	logtest.Expect(s.t, "no space left on device", "storage.guard_bytes")
 	s.disks = map[string]*powercut.Disk{}
-	for _, id := range nodes {
-		data := filepath.Join(dir, "data-"+id)
-		disk, err := powercut.NewUserDisk(data+".tmp", data, 4<<30)
-		s.must(err)
-		s.disks[id] = disk
-
-		s.t.Cleanup(func() {
-			var err error
-			if s.t.Failed() { // The image stays for the diagnosis.
-				syscall.Sync()
-				err = os.Link(data+".tmp", data+".ext4")
-			}
-			if err := errors.Join(err, disk.Discard()); err != nil {
+	s.t.Cleanup(func() {
+		for _, disk := range s.disks {
+			if err := disk.Unmount(); err != nil {
 				s.t.Error(err)
 			}
-		})
+		}
+	})
+
+	for _, id := range nodes {
+		data := filepath.Join(dir, "data-"+id)
+		disk, err := powercut.Mount(data+".ext4", data)
+		if errors.Is(err, os.ErrNotExist) {
+			disk, err = powercut.NewUserDisk(data+".ext4", data, 4<<30)
+		}
+		s.must(err)
+
+		s.disks[id] = disk
+		s.must(disk.SwapUsers())
+	}
+}
+
+// cutPower kills nodes, and drops what their file systems have not written.
+func (s *site) cutPower(ids ...string) {
+	s.kill(ids...)
+
+	for _, id := range ids {
+		disk, err := s.disks[id].LosePower()
+		s.must(err)
+
+		s.disks[id] = disk
 		s.must(disk.SwapUsers())
 	}
 }
@@ -57,9 +64,6 @@ func (s *site) emptyDisk(id string) {
 // its metrics. With restart, it must also stop cleanly and start on the full disk.
 func fillDisk(n *nemesis, id string, restart bool) {
 	disk := n.disks[id]
-	if disk == nil {
-		return
-	}
 
 	// The disk fills in two steps, as from a growing log. One step could fall between a check for space and the write,
 	// which may end the node (docs/reference/guarantees.md).
@@ -83,13 +87,7 @@ func fillDisk(n *nemesis, id string, restart bool) {
 	})
 
 	if restart {
-		ctx, cancel := context.WithTimeout(n.ctx, patience)
-		defer cancel()
-
-		n.stopping.Store(n.Process(id), true)
-		if err := n.Process(id).Stop(ctx); err != nil {
-			n.must(fmt.Errorf("stop %s on a full disk: %w", id, err))
-		}
+		n.stop(id)
 		n.spawn(id)
 		tick.Pause(n.ctx, 5*time.Second)
 	}

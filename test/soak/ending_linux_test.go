@@ -66,11 +66,11 @@ func restore(s *site, index uint64) {
 	s.must(err)
 }
 
-// kept returns what a new cluster serves before anybody writes to it.
+// kept returns what a cluster serves before anybody writes to it.
 func (l *load) kept(durable *History) Recovery {
 	r := Recovery{Durable: durable, Low: map[string]int64{}}
 	l.abortTransactions()
-	l.await("read the new cluster", func(ctx context.Context) (err error) {
+	l.await("read the stored records", func(ctx context.Context) (err error) {
 		for info, err := range l.admin.Topics().List(ctx, "log.>") {
 			if err != nil {
 				return err
@@ -80,7 +80,7 @@ func (l *load) kept(durable *History) Recovery {
 			}
 		}
 
-		r.Kept, err = l.readNode(ctx, standby)
+		r.Kept, err = l.readNode(ctx, l.members[0])
 		return err
 	})
 
@@ -91,6 +91,7 @@ func (l *load) kept(durable *History) Recovery {
 func (l *load) finish(ids []string) *History {
 	l.writers.end()
 	l.finishJobs()
+	l.finishOrders()
 	offsets := map[string]int64{}
 	l.await("the groups to reach the end", func(ctx context.Context) error {
 		positions, err := l.positions(ctx)
@@ -121,6 +122,7 @@ func (l *load) finish(ids []string) *History {
 	}
 
 	l.await("read the prices", l.readTable)
+	l.readForever()
 	l.close()
 	h := l.history()
 	h.Offsets = offsets

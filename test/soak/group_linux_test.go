@@ -143,9 +143,9 @@ func transform(w *worker) {
 // pipelineProtocol returns the group.protocol that the pipeline is to use now.
 func (s *site) pipelineProtocol() string {
 	if s.protocolChanges.Load()%2 == 0 {
-		return "consumer"
+		return "classic"
 	}
-	return "classic"
+	return "consumer"
 }
 
 // awaitProtocol waits until the pipeline's group has members of the intended protocol. Without this check, franz-go

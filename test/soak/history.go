@@ -51,20 +51,23 @@ type History struct {
 	Groups       map[string][]history.GroupEvent // by partition of events
 	Transactions []history.Transaction
 	Offsets      map[string]int64 // of the pipeline's group at the end
+	Joins        int              // how often Then has added a part
 }
 
 // agreed returns the logs of one reader. Check compares the others with it.
-func (h *History) agreed() Logs { return h.Follows[slices.Min(slices.Collect(maps.Keys(h.Follows)))] }
+func (h *History) agreed() Logs {
+	if len(h.Follows) == 0 {
+		return nil
+	}
+	return h.Follows[slices.Min(slices.Collect(maps.Keys(h.Follows)))]
+}
 
-// Recovery is what is known about a failover or a restore.
+// Recovery is what is known about a failover, a restore, or the restart between two soaks.
 type Recovery struct {
 	Durable *History         // what clients had seen before the standby or the archive was known to have caught up
 	Kept    Logs             // what the new cluster serves, once it has no open transaction
 	Low     map[string]int64 // its first offsets
 }
-
-// later is added to the times after a recovery, because its recorders have new clocks.
-const later = 1 << 60
 
 // Recover returns the history as the new cluster must continue it. What was durable stays as it is, and the rest may
 // be lost. It reports records of the new cluster that the old one did not have.
@@ -85,7 +88,7 @@ func (h *History) Recover(r Recovery) (*History, []history.Violation) {
 	}
 
 	next := &History{Follows: map[string]Logs{}, Groups: map[string][]history.GroupEvent{},
-		Ops: recoverOps(h.Ops, r.Durable.Ops, logs), Transactions: slices.Clone(h.Transactions)}
+		Ops: recoverOps(h.Ops, r.Durable.Ops, logs), Transactions: slices.Clone(h.Transactions), Joins: h.Joins}
 	for reader := range h.Follows {
 		next.Follows[reader] = logs
 	}
@@ -137,7 +140,14 @@ func recoverOps(all, durable []history.Op, logs Logs) (ops []history.Op) {
 // Then joins the result of Recover and what the clients of the new cluster saw. Their readers have continued its logs.
 func (h *History) Then(next *History) *History {
 	all := &History{Ops: slices.Clone(h.Ops), Follows: next.Follows, Excerpts: next.Excerpts, Offsets: next.Offsets,
-		Groups: maps.Clone(h.Groups), Transactions: slices.Concat(h.Transactions, next.Transactions)}
+		Groups: map[string][]history.GroupEvent{}, Transactions: slices.Concat(h.Transactions, next.Transactions),
+		Joins: h.Joins + 1}
+	for partition, list := range h.Groups {
+		all.Groups[partition] = slices.Clip(list)
+	}
+
+	// The recorders of each part have new clocks. This step is more than two years.
+	later := int64(all.Joins) << 56
 	for _, o := range next.Ops {
 		o.Call += later
 		o.Return += later

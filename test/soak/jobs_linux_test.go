@@ -71,6 +71,10 @@ func (w *worker) runJob(ctx context.Context, offset int64, body []byte) error {
 // maintain restarts one node after the other, until the first certificates of all clients have expired. No job may be
 // begun twice meanwhile.
 func maintain(l *load, seed uint64) {
+	l.jobs.mu.Lock()
+	l.jobs.repeated = nil // An older release, or the start of the nodes, may have repeated jobs.
+	l.jobs.mu.Unlock()
+
 	n := newNemesis(l, []action{{"rolling restart", func(n *nemesis) { transfer(n); restart(n) }}},
 		rand.New(rand.NewPCG(seed, 3)))
 	n.run(l.issued.Add(certificateTTL), func() {})

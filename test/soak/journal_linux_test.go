@@ -17,7 +17,8 @@ var followers = append([]string{"python", "typescript", "java"}, protocols...)
 // journal collects what the clients of one cluster see. Any goroutine may use it.
 type journal struct {
 	*history.Recorder
-	kept Logs // what the readers had before a recovery
+	earlier *History // from before a recovery, or of earlier soaks
+	kept    Logs     // what its readers had
 
 	mu           sync.Mutex
 	follows      map[string]Logs                   // Guarded by mu.
@@ -27,8 +28,9 @@ type journal struct {
 	transactions []history.Transaction             // Guarded by mu. In the order of their end.
 }
 
-func newJournal(kept Logs) *journal {
-	j := &journal{Recorder: history.NewRecorder(), kept: kept, follows: map[string]Logs{},
+func newJournal(earlier *History) *journal {
+	kept := earlier.agreed()
+	j := &journal{Recorder: history.NewRecorder(), earlier: earlier, kept: kept, follows: map[string]Logs{},
 		positions: map[[2]string]int64{}, groups: map[string]*history.GroupRecorder{}}
 	for _, reader := range followers {
 		j.follows[reader] = clip(kept)
@@ -104,7 +106,7 @@ func (j *journal) transaction(t history.Transaction) {
 	j.transactions = append(j.transactions, t)
 }
 
-// history returns what has been seen so far.
+// history returns what has been seen so far, after the earlier history.
 func (j *journal) history() *History {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -116,5 +118,5 @@ func (j *journal) history() *History {
 	for partition, g := range j.groups {
 		h.Groups[partition] = g.Events()
 	}
-	return h
+	return j.earlier.Then(h)
 }

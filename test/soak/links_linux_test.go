@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -74,13 +73,8 @@ func replaceOverNarrowLink(n *nemesis) {
 }
 
 func (n *nemesis) whileShaped(id string, bytesPerSecond int, work func()) {
-	heal, err := n.links.Shape(id, bytesPerSecond)
-	if errors.Is(err, errors.ErrUnsupported) {
-		fmt.Println("SKIP a fault of the soak:", err)
-		return
-	}
-	n.must(err)
+	heal := n.limitLink(id, bytesPerSecond, 100*time.Millisecond)
+	defer heal()
 
-	defer func() { n.must(heal()) }()
 	work()
 }

@@ -43,6 +43,14 @@ var workloads = []struct {
 	{"python job worker", false, runProgramJobs("python")},
 	{"typescript job worker", false, runProgramJobs("typescript")},
 	{"java job worker", false, runProgramJobs("java")},
+	{"native order writer", true, writeNativeOrders},
+	{"https order writer", true, writeHTTPSOrders},
+	{"kafka order writer", true, writeKafkaOrders},
+	{"order scheduler", true, scheduleOrders},
+	{"native shipper", false, shipNative},
+	{"https shipper", false, shipHTTPS},
+	{"accountant", false, accountOrders},
+	{"purger", false, purgeDeadOrders},
 	{"native reader", false, followNative},
 	{"https reader", false, followHTTPS},
 	{"kafka reader", false, followKafka},
@@ -63,7 +71,7 @@ var workloads = []struct {
 }
 
 // identities are those of all clients.
-var identities = []string{"admin", "native", "https", "kafka", "guest", "bulk", "python", "typescript", "java"}
+var identities = []string{"admin", "native", "https", "kafka", "guest", "bulk", "shop", "python", "typescript", "java"}
 
 // load is the clients of one cluster.
 type load struct {
@@ -74,6 +82,7 @@ type load struct {
 	admin   *client.Client
 	kafka   *kgo.Client
 	jobs    jobLog
+	orders  orderLog
 
 	programs map[string]*clients.Program // by language, which is also the identity
 
@@ -116,9 +125,20 @@ func newLoad(s *site, members []string) *load {
 	return l
 }
 
-// start starts all workloads. Readers continue the logs in kept.
-func (l *load) start(kept Logs) {
-	l.journal, l.jobs.runs = newJournal(kept), map[int64]int{}
+// resume starts all workloads on a cluster that must still have the durable part of an earlier history.
+func (l *load) resume(earlier, durable *History) {
+	h, violations := earlier.Recover(l.kept(durable))
+	l.judge("the stored records", violations)
+	l.start(h)
+}
+
+// start starts all workloads. They continue an earlier history, which may be empty.
+func (l *load) start(earlier *History) {
+	l.journal = newJournal(earlier)
+	l.jobs.runs = map[int64]int{}
+	l.orders.byValue = map[string]*Order{}
+	l.orders.before = l.orderCounts()
+
 	l.await("count the partitions", func(ctx context.Context) error {
 		info, err := l.admin.Topics().Get(ctx, events)
 		l.partitions.Store(info.Partitions)
@@ -201,7 +221,9 @@ func (w *worker) every(interval time.Duration) iter.Seq[context.Context] {
 	}
 }
 
-// serial makes values and names unique, also across a recovery.
+// serial makes values and names unique. It begins at the current time, so that it also differs from earlier soaks.
 var serial atomic.Int64
+
+func init() { serial.Store(time.Now().UnixMicro()) }
 
 func unique(prefix string) string { return fmt.Sprint(prefix, " ", serial.Add(1)) }

@@ -23,6 +23,8 @@ type action struct {
 var disruptions = []action{
 	{"kill a node", func(n *nemesis) { n.crash(n.victim(nodes[1:])) }},
 	{"kill a majority", func(n *nemesis) { n.crash(voters[1:]...) }},
+	{"cut the power of a node", func(n *nemesis) { n.losePower(n.victim(nodes[1:])) }},
+	{"cut the power of a majority", func(n *nemesis) { n.losePower(voters[1:]...) }},
 	{"freeze a node", func(n *nemesis) { n.sufferFault(processtest.Freeze(n.victimPID())) }},
 	{"pause a node repeatedly", func(n *nemesis) { n.pauseRepeatedly(n.victimPID()) }},
 	{"pause the followers repeatedly", pauseFollowers},
@@ -32,8 +34,8 @@ var disruptions = []action{
 	{"drop large packets", func(n *nemesis) { n.sufferFault(n.hosts[n.victim(nodes)].DropLargePackets()) }},
 	{"drop incoming packets", func(n *nemesis) { n.sufferFault(n.hosts[n.victim(nodes)].DropIncoming()) }},
 	{"drop outgoing packets", func(n *nemesis) { n.sufferFault(n.hosts[n.victim(nodes)].DropOutgoing()) }},
-	{"cut a node off", func(n *nemesis) { n.suffer(n.links.Cut(n.victim(nodes))) }},
-	{"delay links", func(n *nemesis) { n.suffer(n.links.Delay(n.victim(nodes), n.upTo(3*time.Second))) }},
+	{"cut a node off", func(n *nemesis) { n.suffer(n.partition(n.victim(nodes))) }},
+	{"congest a link", func(n *nemesis) { n.suffer(n.limitLink(n.victim(nodes), 64_000, 3*time.Second)) }},
 	{"burst over a narrow link", burstOverNarrowLink},
 	{"replace a disk over a narrow link", replaceOverNarrowLink},
 	{"rolling restart", restart},
@@ -115,6 +117,11 @@ func (n *nemesis) crash(ids ...string) {
 	n.suffer(func() { n.spawn(ids...) })
 }
 
+func (n *nemesis) losePower(ids ...string) {
+	n.cutPower(ids...)
+	n.suffer(func() { n.spawn(ids...) })
+}
+
 func (n *nemesis) pauseRepeatedly(pids ...int) {
 	interval := time.Second + n.upTo(2*time.Second)
 	n.sufferFault(processtest.PauseRepeatedly(700*time.Millisecond, interval, pids...), nil)
@@ -147,13 +154,8 @@ func limitCPU(n *nemesis) {
 }
 
 func restart(n *nemesis) {
-	ctx, cancel := context.WithTimeout(n.ctx, patience)
-	defer cancel()
 	for _, id := range nodes[1:] {
-		n.stopping.Store(n.Process(id), true)
-		if err := n.Process(id).Stop(ctx); err != nil {
-			n.must(fmt.Errorf("stop %s: %w", id, err))
-		}
+		n.stop(id)
 		n.spawn(id)
 		n.awaitCaughtUp(nodes)
 	}

@@ -24,6 +24,7 @@ var operations = []action{
 	{"add a partition", addPartition},
 	{"save a snapshot", saveSnapshot},
 	{"pause the group", pauseGroup},
+	{"fill the queues", fillQueues},
 	{"abort transactions", func(n *nemesis) { n.abortTransactions() }},
 	{"scrub", scrub},
 	{"create and delete a topic", churnTopic},
@@ -50,8 +51,12 @@ quotas:
 `, identityOf("*"), identityOf("guest"), denied, identityOf(bulk), bulkQuota>>10, identityOf(burster))
 }
 
-// create creates the topics and the native groups.
+// create adds the standby, and creates the topics and the groups.
 func (l *load) create() {
+	l.await("add the standby", func(ctx context.Context) error {
+		return admin.New(l.admin).Cluster().JoinStandby(ctx, standby, l.Address(standby).Peer)
+	})
+
 	for name, spec := range map[string]client.TopicSpec{
 		events:      {Partitions: 2, Tiered: true, LocalAge: localAge},
 		debits:      {Partitions: outputPartitions, Tiered: true, LocalAge: localAge},
@@ -70,11 +75,17 @@ func (l *load) create() {
 		jobs:     {Topics: []string{jobs}, MaxDeliver: 2},
 	} {
 		spec.AckWait, spec.Backoff = ackWait, []time.Duration{100 * time.Millisecond}
-		l.await("create the group "+name, func(ctx context.Context) error {
-			_, err := l.admin.Groups().Create(ctx, name, spec, client.Earliest())
-			return err
-		})
+		l.createGroup(name, spec)
 	}
+
+	l.createOrders()
+}
+
+func (l *load) createGroup(name string, spec client.GroupSpec) {
+	l.await("create the group "+name, func(ctx context.Context) error {
+		_, _, err := l.admin.Groups().CreateIfMissing(ctx, name, spec, client.Earliest())
+		return err
+	})
 }
 
 func (l *load) createTopic(name string, spec client.TopicSpec) {
@@ -166,14 +177,21 @@ func saveSnapshot(n *nemesis) {
 }
 
 func pauseGroup(n *nemesis) {
-	for _, change := range []func(*client.Groups, context.Context, string) (client.GroupInfo, error){
-		(*client.Groups).Pause, (*client.Groups).Resume} {
-		n.await("pause or resume", func(ctx context.Context) error {
-			_, err := change(n.admin.Groups(), ctx, handlers)
-			return err
-		})
-		tick.Pause(n.ctx, n.upTo(2*time.Second))
-	}
+	n.whilePaused(handlers, func() { tick.Pause(n.ctx, n.upTo(2*time.Second)) })
+}
+
+func (l *load) whilePaused(group string, work func()) {
+	l.await("pause "+group, func(ctx context.Context) error {
+		_, err := l.admin.Groups().Pause(ctx, group)
+		return err
+	})
+
+	work()
+
+	l.await("resume "+group, func(ctx context.Context) error {
+		_, err := l.admin.Groups().Resume(ctx, group)
+		return err
+	})
 }
 
 func (l *load) abortTransactions() {

@@ -2,15 +2,10 @@ package soak
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/base64"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
-	"regexp"
 	"runtime"
 	"slices"
 	"strings"
@@ -22,11 +17,8 @@ import (
 	"github.com/waxwing-mq/waxwing/bench/launch"
 	"github.com/waxwing-mq/waxwing/client"
 	clientadmin "github.com/waxwing-mq/waxwing/client/admin"
-	"github.com/waxwing-mq/waxwing/identity"
-	"github.com/waxwing-mq/waxwing/identity/ca"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/clients"
-	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/powercut"
 	"github.com/waxwing-mq/waxwing/test/harness/processtest"
 )
@@ -38,6 +30,8 @@ const (
 	attemptTimeout = time.Minute      // after it, a request is made again
 	patience       = 10 * time.Minute // what has not happened by then is stuck
 	archiveKeep    = time.Minute      // how far back the archive can restore
+
+	nodeMemoryBytes = 1 << 30
 )
 
 var (
@@ -51,14 +45,16 @@ type site struct {
 	t      *testing.T
 	ctx    context.Context // ends at the first failure that the run cannot go on after
 	cancel context.CancelFunc
-	binary string
-	links  *processtest.Links
+	binary string                  // of this source
+	broker string                  // the program that nodes start with; an older one until the upgrade
 	https  map[string]*httpsClient // by identity
 	key    string                  // the current line of the key file
 
-	hosts    map[string]*processtest.Host    // by node
-	logSinks map[string]*processtest.LogSink // by node; only the goroutine that starts nodes uses it
-	disks    map[string]*powercut.Disk       // by node; nil if this machine cannot mount them
+	hosts      map[string]*processtest.Host    // by node
+	namespaces map[string]string               // by node: the path of its network namespace
+	logSinks   map[string]*processtest.LogSink // by node; only the goroutine that starts nodes uses it
+	disks      map[string]*powercut.Disk       // by node; likewise
+	samples    []sample                        // likewise
 
 	languages     []clients.Language
 	standbyConfig []byte    // without the settings for its renewal
@@ -68,110 +64,12 @@ type site struct {
 	protocolChanges atomic.Uint64 // Each step makes the pipeline change its group.protocol.
 }
 
-// newSite writes all files.
-func newSite(t *testing.T) *site {
-	s := &site{t: t, binary: processtest.Build(t), https: map[string]*httpsClient{}, key: newKey(),
-		languages: append(clients.Foreign(t), clients.Java(t))}
-	s.ctx, s.cancel = context.WithCancel(t.Context())
-	dir, err := os.MkdirTemp("", "waxwing-soak-")
-	s.must(err)
-	t.Cleanup(func() {
-		if t.Failed() {
-			t.Logf("the logs and data folders are in %s", dir)
-		} else if err := os.RemoveAll(dir); err != nil {
-			t.Error(err)
-		}
-	})
-
-	s.mountDisks(dir)
-	s.logSinks = map[string]*processtest.LogSink{}
-	s.hosts = map[string]*processtest.Host{}
-	for _, id := range nodes {
-		s.hosts[id] = processtest.NewHost(t)
-	}
-
-	s.must(os.Mkdir(dir+"/logs", 0o700)) // everybody watches the folder with the certificates
-	public, err := exec.Command(s.binary, "archive", "keygen", dir+"/archive.key").Output()
-	s.must(err)
-	s.Cluster = processtest.New(t, processtest.Options{Nodes: len(voters), HTTPS: true, Kafka: true, Binary: s.binary,
-		Env: []string{"WAXWING_TLS_RENEWAL=auto"}, Dir: dir, Policy: policy(true), Settings: map[string]string{
-			"encryption.key_file":            dir + "/data.keys",
-			"archive.url":                    "file://" + dir + "/bucket",
-			"archive.recipients":             regexp.MustCompile(`age1\w+`).FindString(string(public)),
-			"archive.keep":                   archiveKeep.String(),
-			"kafka.publisher_header":         "true",
-			"kafka.consumer_session_timeout": requestTimeout.String(),
-			"storage.segment_bytes":          "1048576",
-			"storage.guard_bytes":            "1073741824",
-			"storage.retention_interval":     "2s",
-			"storage.erase_within":           "1m",
-			"storage.stall_reject":           patience.String(),
-			"storage.stall_end":              patience.String(),
-		}})
-
-	s.Set(s.issuerSettings())
-	s.Add(standby, voters...)
-	s.standbyConfig, err = os.ReadFile(s.File(standby + ".yaml"))
-	s.must(err)
-	s.configureStandby(map[string]string{"issuer.nodes": strings.Join(s.servers(voters), ",")})
-	logtest.Expect(t, "the node's certificate was not renewed") // while no issuing node answers
-	s.links = processtest.NewLinks(t, s.Cluster, nodes...)
-	s.writeKeys(s.key)
-	s.must(s.Authority.ExportFile(s.File("issuer.pem"), s.File("passphrase")))
-	for _, id := range nodes {
-		s.issue(ca.Request{Name: id, Role: identity.RoleBroker, DNS: []string{"localhost"}, IPs: []net.IP{{127, 0, 0, 1}}})
-	}
-
-	for _, name := range identities {
-		s.issue(ca.Request{Name: name})
-		s.https[name] = newHTTPSClient(s, name)
-	}
-	return s
-}
-
-const certificateTTL = 2 * time.Minute
-
-// issue writes a short certificate. Its files are links into a folder of its own, because a renewal locks the folder
-// while it waits for an answer.
-func (s *site) issue(r ca.Request) {
-	r.TTL = certificateTTL
-	s.must(s.Issue(r))
-	s.issued = time.Now()
-	f, dir := s.FilesOf(r.Name), s.File("certificate-"+r.Name)
-	s.must(os.Mkdir(dir, 0o700))
-	for _, file := range []string{f.Cert, f.Key} {
-		target := filepath.Join(dir, filepath.Base(file))
-		s.must(os.Rename(file, target))
-		s.must(os.Symlink(target, file))
-	}
-}
-
-func (s *site) issuerSettings() map[string]string {
-	return map[string]string{"issuer.file": s.File("issuer.pem"), "issuer.passphrase_file": s.File("passphrase")}
-}
-
-// configureStandby says how the standby renews its certificate.
-func (s *site) configureStandby(settings map[string]string) {
-	s.must(os.WriteFile(s.File(standby+".yaml"), slices.Concat(s.standbyConfig, launch.FormatSettings(settings)), 0o600))
-}
-
 // servers returns the client addresses of nodes.
 func (s *site) servers(ids []string) (addresses []string) {
 	for _, id := range ids {
 		addresses = append(addresses, s.Address(id).Client)
 	}
 	return addresses
-}
-
-func newKey() string {
-	key := make([]byte, 32)
-	_, _ = rand.Read(key)
-	return base64.StdEncoding.EncodeToString(key)
-}
-
-// writeKeys replaces the key file, which all nodes share.
-func (s *site) writeKeys(lines ...string) {
-	s.must(ca.WriteFile(s.File("data.keys"), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 }
 
 // logf logs with the time of day, which the logs of the nodes have too.
@@ -213,10 +111,6 @@ func (s *site) await(what string, attempt func(context.Context) error) {
 	}
 }
 
-// withSmallCaches starts the node whose memory is measured. At its default size the tier's cache fills for hours, which
-// looks like a leak. The garbage collector gets no limit, because that would hide growth of the resident memory.
-var withSmallCaches = []string{"env", "WAXWING_NODE_MEMORY_BYTES=536870912", "GOMEMLIMIT=off"}
-
 // spawn starts nodes. The run fails if one of them ends by itself.
 func (s *site) spawn(ids ...string) {
 	for _, id := range ids {
@@ -225,15 +119,9 @@ func (s *site) spawn(ids ...string) {
 		s.logSinks[id] = &processtest.LogSink{Next: log}
 		s.Log = s.logSinks[id]
 
-		under := s.hosts[id].Under()
-		if s.disks != nil {
-			under = slices.Concat(under, powercut.WithoutReserve)
-		}
-		if id == elder {
-			under = slices.Concat(under, withSmallCaches)
-		}
-		s.links.Spawn(id, under...)
-		p := s.Process(id)
+		enter := []string{"nsenter", "--net=" + s.namespaces[id]}
+		under := slices.Concat(s.hosts[id].Under(), enter, powercut.WithoutReserve)
+		p := s.SpawnWith(id, launch.Options{Binary: s.broker, Under: under})
 
 		go func() {
 			defer log.Close()
@@ -253,11 +141,24 @@ func (s *site) kill(ids ...string) {
 	}
 }
 
+// stop stops nodes with a signal, one after the other.
+func (s *site) stop(ids ...string) {
+	ctx, cancel := context.WithTimeout(s.ctx, patience)
+	defer cancel()
+
+	for _, id := range ids {
+		s.stopping.Store(s.Process(id), true)
+		if err := s.Process(id).Stop(ctx); err != nil {
+			s.must(fmt.Errorf("stop %s: %w", id, err))
+		}
+	}
+}
+
 // dial connects an identity to some nodes.
 func (s *site) dial(name string, ids []string) (c *client.Client) {
 	f := s.FilesOf(name)
-	o := client.Options{Servers: s.servers(ids), CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, RequestTimeout: -1,
-		Renew: true, Logger: slog.New(slog.DiscardHandler)}
+	o := client.Options{Servers: s.servers(ids), CertFile: f.Cert, KeyFile: f.Key, CAFile: f.CA, Renew: true,
+		Logger: slog.New(slog.DiscardHandler)}
 	s.await("connect "+name, func(ctx context.Context) (err error) {
 		c, err = client.Dial(ctx, o)
 		return err

@@ -1,7 +1,6 @@
 package soak
 
 import (
-	"context"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -10,15 +9,17 @@ import (
 	"testing"
 	"time"
 
-	"github.com/waxwing-mq/waxwing/client/admin"
 	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/history"
+	"github.com/waxwing-mq/waxwing/test/harness/powercut"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
 var (
 	soakTime   = flag.Duration("soak.time", 0, "how long TestSoak causes faults; 0 skips it")
-	soakEnding = flag.String("soak.ending", "", "failover or restore; default: the seed decides")
+	soakEnding = flag.String("soak.ending", "", "failover or restore; default: none with -soak.dir, else the seed decides")
+	soakDir    = flag.String("soak.dir", "", "keeps the data and the plots; continues a soak there that had no ending")
+	soakFrom   = flag.String("soak.from", "", "a commit that creates the data directories, and is upgraded under load")
 )
 
 // TestSoak is S-04. The seed repeats the choices of the nemesis, but not their timing.
@@ -26,15 +27,18 @@ func TestSoak(t *testing.T) {
 	if *soakTime == 0 {
 		t.Skip("`make soak` runs it")
 	}
+	if err := powercut.Missing(t.TempDir()); err != nil {
+		t.Skip(err)
+	}
 
 	seed := suite.Seed(t)
-	e := endings[rand.New(rand.NewPCG(seed, 0)).IntN(len(endings))]
-	if *soakEnding != "" {
-		i := slices.IndexFunc(endings, func(e ending) bool { return e.name == *soakEnding })
-		if i < 0 {
-			t.Fatalf("-soak.ending: there is no ending %q", *soakEnding)
-		}
-		e = endings[i]
+	var e *ending
+	if i := slices.IndexFunc(endings, func(e ending) bool { return e.name == *soakEnding }); i >= 0 {
+		e = &endings[i]
+	} else if *soakEnding != "" {
+		t.Fatalf("-soak.ending: there is no ending %q", *soakEnding)
+	} else if *soakDir == "" {
+		e = &endings[rand.New(rand.NewPCG(seed, 0)).IntN(len(endings))]
 	}
 
 	var run sync.WaitGroup
@@ -42,30 +46,56 @@ func TestSoak(t *testing.T) {
 	run.Wait()
 }
 
-func soak(t *testing.T, seed uint64, e ending) {
-	s := newSite(t)
+// soak runs the load under faults. Without an ending, it leaves a directory that the next soak can continue.
+func soak(t *testing.T, seed uint64, e *ending) {
+	s, earlier := newSite(t)
 	defer s.cancel()
-	s.protocolChanges.Store(seed % 2)
 	s.spawn(nodes...)
-	old := newLoad(s, nodes)
-	defer old.close()
-	defer s.cancel()
-	s.await("add the standby", func(ctx context.Context) error {
-		return admin.New(old.admin).Cluster().JoinStandby(ctx, standby, s.Address(standby).Peer)
-	})
-	old.create()
-	old.start(nil)
-	old.awaitCaughtUp(nodes)
-	maintain(old, seed)
-	disturb(old, seed)
-	coldStart(old)
 
+	l := newLoad(s, nodes)
+	defer l.close()
+	defer s.cancel()
+
+	if earlier == nil {
+		l.create()
+		l.start(new(History))
+	} else {
+		l.resume(earlier, earlier)
+	}
+	l.awaitCaughtUp(nodes)
+
+	if s.broker != s.binary {
+		upgrade(l)
+	}
+	l.limitOrders()
+	s.protocolChanges.Add(seed % 2)
+
+	maintain(l, seed)
+	disturb(l, seed)
+	blackout(l)
+
+	if e != nil {
+		loseSite(l, e, seed)
+		return
+	}
+
+	h := l.finish(nodes)
+	l.report("the cluster", h)
+	s.stop(nodes...)
+	if !t.Failed() {
+		s.savePast(h)
+	}
+}
+
+// loseSite replaces the cluster by a recovered one, and checks the history of both.
+func loseSite(old *load, e *ending, seed uint64) {
+	s := old.site
 	s.logf("the site is lost; the way back is a %s", e.name)
 	durable, index := old.history(), old.committed()
 	e.freeze(old, index, time.Duration(seed%2000)*time.Millisecond)
 	old.awaitProgress()
 	h := old.finish(voters)
-	s.report("the old cluster", old, h, h.Check())
+	old.report("the old cluster", h)
 	s.kill(voters...)
 
 	s.configureStandby(s.issuerSettings())
@@ -73,15 +103,15 @@ func soak(t *testing.T, seed uint64, e ending) {
 	e.recover(s, index)
 	tick.Pause(s.ctx, 2*clockError)
 	s.spawn(standby)
+
 	recovered := newLoad(s, []string{standby})
 	defer recovered.close()
 	defer s.cancel()
+
 	recovered.checkLogTime()
-	h, violations := h.Recover(recovered.kept(durable))
-	recovered.start(h.agreed())
+	recovered.resume(h, durable)
 	recovered.awaitProgress()
-	h = h.Then(recovered.finish(recovered.members))
-	s.report("both clusters", recovered, h, append(violations, h.Check()...))
+	recovered.report("both clusters", recovered.finish(recovered.members))
 }
 
 // disturb runs disruptions and operations at the same time, and checks the levels. At the end of each quarter all
@@ -91,6 +121,7 @@ func disturb(l *load, seed uint64) {
 	operator := newNemesis(l, operations, rand.New(rand.NewPCG(seed, 2)))
 	operator.deck = slices.Clone(operations[:1]) // A short run has no time for all operations.
 	began, measured := time.Now(), make([]Level, len(levels))
+	origin := began.Add(-l.elapsed())
 	var metrics map[string]float64
 	for quarter := range quarters {
 		l.protocolChanges.Add(1)
@@ -100,7 +131,7 @@ func disturb(l *load, seed uint64) {
 		both.Go(func() {
 			disruptor.run(until, func() {
 				l.awaitCaughtUp(nodes)
-				l.measure(measured, quarter)
+				l.measure(measured, quarter, origin)
 			})
 		})
 
@@ -108,7 +139,8 @@ func disturb(l *load, seed uint64) {
 		l.must(l.ctx.Err())
 		l.awaitProgress()
 		l.erase()
-		metrics = l.measure(measured, quarter)
+		metrics = l.measure(measured, quarter, origin)
+		l.plot()
 		l.logf("quarter %d has ended, with group.protocol=%s", quarter+1, l.pipelineProtocol())
 	}
 
@@ -127,20 +159,26 @@ func disturb(l *load, seed uint64) {
 	}
 }
 
-// report logs how much has happened, and ends the run if there are violations.
-func (s *site) report(of string, l *load, h *History, violations []history.Violation) {
+// report logs how much has happened, and ends the run if the history has violations.
+func (l *load) report(of string, h *History) {
 	for _, w := range l.workers {
 		if n := w.failed.Load(); n > 0 {
-			s.logf("%s: %d steps, and %d failed, the last with: %.200s", w.name, w.achieved.Load(), n, w.lastError.Load())
+			l.logf("%s: %d steps, and %d failed, the last with: %.200s", w.name, w.achieved.Load(), n, w.lastError.Load())
 		}
 	}
 
-	outcomes, kinds := map[history.Outcome]int{}, map[string]int{}
+	outcomes := map[history.Outcome]int{}
 	for _, t := range h.Transactions {
 		outcomes[t.Outcome]++
 	}
 
-	s.logf("%s:%s; transactions %v", of, history.Count(h.Ops), outcomes)
+	l.logf("%s:%s; transactions %v", of, history.Count(h.Ops), outcomes)
+	l.judge(of, h.Check())
+}
+
+// judge shows the first violations of each kind, and ends the run if there are any.
+func (s *site) judge(of string, violations []history.Violation) {
+	kinds := map[string]int{}
 	for _, v := range violations {
 		kinds[v.Kind]++
 		if kinds[v.Kind] <= 5 {

@@ -55,28 +55,40 @@ func readOld(name string) func(*worker) {
 				name == bounded && kept > 100*boundedBytes {
 				w.must(fmt.Errorf("%s has the offsets %d to %d, in %d bytes", name, p.Low, p.Next, kept))
 			} else if info.TieredBytes > 0 {
-				w.progress(w.readOldFrom(ctx, name, p.Low+rand.N(p.Next-p.Low), p.Next))
+				at := p.Low + rand.N(p.Next-p.Low)
+				w.progress(w.readOldFrom(ctx, name, at, min(p.Next, at+50)))
 			}
 		}
 	}
 }
 
-func (w *worker) readOldFrom(ctx context.Context, name string, at, end int64) error {
-	sub, err := w.native["guest"].Subscribe(ctx, client.SubscribeOptions{Topics: []string{name}, From: client.AtOffset(at),
+// readForever reads every record that this and all earlier soaks have written to the topic without retention.
+func (l *load) readForever() {
+	l.await("read all of "+forever, func(ctx context.Context) error {
+		info, err := l.admin.Topics().Get(ctx, forever)
+		if err != nil {
+			return err
+		}
+		return l.readOldFrom(l.ctx, forever, 0, info.Offsets[0].Next)
+	})
+}
+
+func (l *load) readOldFrom(ctx context.Context, name string, at, end int64) error {
+	sub, err := l.native["guest"].Subscribe(ctx, client.SubscribeOptions{Topics: []string{name}, From: client.AtOffset(at),
 		WindowBytes: 64 << 10})
 	if err != nil {
 		return err
 	}
 	defer sub.Close()
 
-	for end = min(end, at+50); at < end; at++ {
+	for ; at < end; at++ {
 		m, err := sub.Next(ctx)
 		if _, gap := errors.AsType[*client.GapEvent](err); gap && name == forever || errors.Is(err, client.ErrCorrupt) {
-			w.must(fmt.Errorf("%s at %d: %w", name, at, err))
+			l.must(fmt.Errorf("%s at %d: %w", name, at, err))
 		} else if err != nil {
 			return err
 		} else if m.Offset != at || string(m.Body) != oldBody(at) {
-			w.must(fmt.Errorf("%s has record %s at %d, where %d should be", name, m.Body, m.Offset, at))
+			l.must(fmt.Errorf("%s has record %s at %d, where %d should be", name, m.Body, m.Offset, at))
 		}
 	}
 

@@ -50,11 +50,7 @@ type removedTopic struct {
 
 func (r *removedTopic) fill(spec client.TopicSpec) {
 	r.createTopic(r.name, spec)
-	r.await("create "+r.group, func(ctx context.Context) error {
-		group := client.GroupSpec{Topics: []string{r.name}, AckWait: ackWait}
-		_, err := r.admin.Groups().Create(ctx, r.group, group, client.Earliest())
-		return err
-	})
+	r.createGroup(r.group, client.GroupSpec{Topics: []string{r.name}, AckWait: ackWait})
 
 	r.publishUpTo(settledEnd)
 	r.consumeUpTo(settledEnd)

@@ -35,12 +35,25 @@ func (w *write) body() []byte {
 }
 
 func (w *write) end(offset int64, err error) {
-	w.outcome = history.OK
+	w.outcome = outcomeOrUnknown(err)
 	w.offset = offset
 	w.err = err
+}
+
+// outcomeOrUnknown is the outcome of a publish whose errors do not tell whether the record is stored.
+func outcomeOrUnknown(err error) history.Outcome {
 	if err != nil {
-		w.outcome = history.Unknown
+		return history.Unknown
 	}
+	return history.OK
+}
+
+// outcomeOf is the outcome of a publish with the Go client.
+func outcomeOf(err error) history.Outcome {
+	if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); err != nil && !unknown {
+		return history.Rejected
+	}
+	return outcomeOrUnknown(err)
 }
 
 // publisher publishes records to a partition, in order, and ends each. It outlasts the worker's context.
@@ -59,9 +72,7 @@ func publishNative(w *worker, identity, topic string, partition uint32, records 
 	for i, f := range futures {
 		ack, err := f.Wait(ctx)
 		records[i].end(ack.Offset, err)
-		if _, unknown := errors.AsType[*client.UnknownOutcomeError](err); err != nil && !unknown {
-			records[i].outcome = history.Rejected
-		}
+		records[i].outcome = outcomeOf(err)
 	}
 }
 

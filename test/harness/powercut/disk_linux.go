@@ -101,15 +101,32 @@ func (d *Disk) Discard() error {
 		return nil
 	}
 
-	shutdown(d.Dir)
+	_ = shutdown(d.Dir) // It only saves the time to write the data.
+	return errors.Join(d.Unmount(), os.Remove(d.image), os.Remove(d.Dir))
+}
+
+// Unmount unmounts the disk, and keeps its image. A disk that is still in use follows when its last user leaves.
+func (d *Disk) Unmount() error {
 	err := unix.Unmount(d.Dir, 0)
 	if errors.Is(err, unix.EBUSY) {
-		err = unix.Unmount(d.Dir, unix.MNT_DETACH) // still in use; it is unmounted when the last user leaves
+		err = unix.Unmount(d.Dir, unix.MNT_DETACH)
 	}
 	if err != nil {
-		err = fmt.Errorf("unmount %s: %w", d.Dir, err)
+		return fmt.Errorf("unmount %s: %w", d.Dir, err)
 	}
-	return errors.Join(err, os.Remove(d.image), os.Remove(d.Dir))
+	return nil
+}
+
+// LosePower drops what the file system has only in memory, and returns the disk as it is after a reboot. Its users must
+// have ended.
+func (d *Disk) LosePower() (*Disk, error) {
+	if err := shutdown(d.Dir); err != nil {
+		return nil, fmt.Errorf("shut down %s: %w", d.Dir, err)
+	}
+	if err := d.Unmount(); err != nil {
+		return nil, err
+	}
+	return Mount(d.image, d.Dir)
 }
 
 // FS_IOC_SHUTDOWN and its flag, which golang.org/x/sys does not name.
@@ -118,13 +135,12 @@ const (
 	fsShutdownNoLogFlush = 2
 )
 
-// shutdown makes the file system forget what it has not written, which saves the time to write it.
-// Where it fails, the unmount takes longer, that is all.
-func shutdown(dir string) {
+// shutdown makes the file system forget what it has not written.
+func shutdown(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
-		return
+		return err
 	}
 	defer f.Close()
-	_ = unix.IoctlSetPointerInt(int(f.Fd()), fsShutdown, fsShutdownNoLogFlush)
+	return unix.IoctlSetPointerInt(int(f.Fd()), fsShutdown, fsShutdownNoLogFlush)
 }

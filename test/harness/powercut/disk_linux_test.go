@@ -48,6 +48,34 @@ func TestCutLosesWhatWasNotSynced(t *testing.T) {
 	}
 }
 
+func TestLosePowerKeepsOnlyWhatWasSynced(t *testing.T) {
+	dir := t.TempDir()
+	if err := Missing(dir); err != nil {
+		t.Skip(err)
+	}
+
+	d, err := NewDisk(filepath.Join(dir, "a.img"), filepath.Join(dir, "a"), 64<<20)
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	text := []byte("0123456789abcdef")
+	write(t, filepath.Join(d.Dir, "synced"), text, true)
+	write(t, filepath.Join(d.Dir, "written"), text, false)
+
+	d, err = d.LosePower()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer discard(t, d)
+
+	for name, want := range map[string]bool{"synced": true, "written": false} {
+		if got, err := os.ReadFile(filepath.Join(d.Dir, name)); bytes.Equal(got, text) != want {
+			t.Errorf("the %s file has %q: %v", name, got, err)
+		}
+	}
+}
+
 func write(t *testing.T, name string, text []byte, sync bool) {
 	t.Helper()
 	f, err := os.Create(name)

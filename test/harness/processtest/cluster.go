@@ -38,6 +38,8 @@ type Options struct {
 	Authority    *ca.Authority     // default: a new one for identitytest.TrustDomain
 	Policy       []byte            // nil = every client may do everything
 	Settings     map[string]string // by configuration key
+
+	Address func(id string) launch.Node // default: free ports of the loopback interface
 }
 
 // Cluster is one broker or several, and a folder with their files. A node has ID.yaml and the data folder data-ID, or
@@ -108,6 +110,10 @@ func newCluster(t testing.TB, o Options, prefix string) *Cluster {
 
 // Address returns the addresses in a node's configuration. They are chosen when they are first needed.
 func (c *Cluster) Address(id string) launch.Node {
+	if c.options.Address != nil {
+		return c.options.Address(id)
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 

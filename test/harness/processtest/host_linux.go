@@ -23,8 +23,9 @@ const (
 // Host stands for the machine of one node, whose network or processor can fail. It is a cgroup of version 2. Its faults
 // hit all connections of the node, with peers and with clients, and no other traffic on the loopback interface.
 type Host struct {
-	dir string
-	err error // why there is no cgroup
+	dir      string
+	err      error   // why there is no cgroup
+	memoryV1 *Cgroup // nil unless the memory controller has version 1, and a limit
 }
 
 // NewHost makes the cgroup. If it cannot, the node still runs, and each fault returns the reason. Make it before the
@@ -55,7 +56,22 @@ func (h *Host) Under() []string {
 		return nil
 	}
 
+	if h.memoryV1 != nil {
+		return append(underCgroup(h.dir), h.memoryV1.Options().Under...)
+	}
 	return underCgroup(h.dir)
+}
+
+// LimitMemory gives the processes that start on the host from now on so much memory, and no swap.
+func (h *Host) LimitMemory(t testing.TB, bytes int) {
+	must(t, h.err)
+	if _, ok := ownCgroupV1("memory"); ok {
+		h.memoryV1 = NewCgroup(t, bytes)
+		return
+	}
+
+	must(t, writeCgroup(h.dir, "memory.max", strconv.Itoa(bytes)))
+	_ = writeCgroup(h.dir, "memory.swap.max", "0") // The file is missing if the kernel has no swap.
 }
 
 // DropLargePackets drops large packets in both directions, as a network with a wrong MTU does.

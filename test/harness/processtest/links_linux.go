@@ -3,7 +3,6 @@ package processtest
 import (
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"net"
 	"os"
 	"path/filepath"
@@ -24,26 +23,19 @@ type Links struct {
 	gates   map[string]*gate
 	ports   launch.Ports
 	relays  sync.WaitGroup
-
-	shaper *shaper                // nil before the first Shape
-	shaped atomic.Pointer[string] // the node behind the shaper, or nil
 }
 
 // gate is passed by all bytes from and to a node.
 type gate struct {
 	cut            atomic.Pointer[chan struct{}] // is closed when the cut heals; nil = there is none
-	delayMax       atomic.Int64                  // in nanoseconds
 	bytesPerSecond atomic.Int64                  // 0 = no limit
 }
 
 func (g *gate) isFaulty() bool {
-	return g.cut.Load() != nil || g.delayMax.Load() > 0 || g.bytesPerSecond.Load() > 0
+	return g.cut.Load() != nil || g.bytesPerSecond.Load() > 0
 }
 
 func (g *gate) pass(bytes int) {
-	if most := g.delayMax.Load(); most > 0 {
-		<-time.After(rand.N(time.Duration(most)))
-	}
 	if rate := g.bytesPerSecond.Load(); rate > 0 {
 		<-time.After(time.Duration(bytes) * time.Second / time.Duration(rate))
 	}
@@ -61,9 +53,6 @@ func NewLinks(t testing.TB, cluster *Cluster, ids ...string) *Links {
 		}
 		l.relays.Wait()
 		l.ports.Close()
-		if l.shaper != nil {
-			must(t, l.shaper.close())
-		}
 	})
 
 	for _, id := range ids {
@@ -122,12 +111,6 @@ func (l *Links) Cut(id string) (heal func()) {
 	}
 }
 
-// Delay holds back each read from and to a node for a random time, so that its connections overtake each other.
-func (l *Links) Delay(id string, most time.Duration) (heal func()) {
-	l.gates[id].delayMax.Store(int64(most))
-	return func() { l.gates[id].delayMax.Store(0) }
-}
-
 // Narrow limits each direction of each connection from and to a node.
 func (l *Links) Narrow(id string, bytesPerSecond int64) (heal func()) {
 	l.gates[id].bytesPerSecond.Store(bytesPerSecond)
@@ -142,12 +125,8 @@ func (l *Links) relay(in net.Conn, to, target string) {
 	}
 
 	from := sync.OnceValue(func() string { return l.dialer(in) })
-	accepter := func() string { return to }
 	var directions sync.WaitGroup
-	for src, dst := range map[net.Conn]*shapedWriter{
-		in:  {dst: out, links: l, sender: from, receiver: accepter},
-		out: {dst: in, links: l, sender: accepter, receiver: from},
-	} {
+	for src, dst := range map[net.Conn]net.Conn{in: out, out: in} {
 		directions.Go(func() {
 			defer dst.Close()
 			_, _ = io.Copy(dst, gated{src, l, from, to})
