@@ -144,6 +144,9 @@ func (g *generator) fitTopic(c any) {
 			c.Spec = choose(g, protocol.TopicSpec{Queue: true}, protocol.TopicSpec{Queue: true},
 				protocol.TopicSpec{MaxRecords: 50})
 		}
+		if g.oneIn(5) {
+			c.Spec.KafkaConfigs = fmt.Sprint("replicas=", 1+g.IntN(2))
+		}
 	case *topicstate.LowOffset:
 		c.Low = min(c.Low, g.part.Low+3) // Most records should live long enough to be consumed.
 	}

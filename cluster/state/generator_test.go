@@ -29,6 +29,7 @@ var workflows = []string{
 	"jobs CreateTopic ReviewQueue CreateAttachedGroup CreateGroup AlterAttachedGroup DetachGroup",
 	deadLetterSteps + "AlterTopic Settle AlterTopic ReplayDead PurgeDead AlterGroup",
 	deadLetterSteps + "dead AlterTopic PurgeTopic jobs PurgeDead AlterGroup ResetGroup dead DeleteTopic",
+	deadLetterSteps + "Publish Settle dead Trim jobs Settle dead Trim jobs ReplayDead",
 	deadLetterSteps + "UnprotectTopic DeleteTopic PruneGroup " + restoreSteps,
 	deadLetterSteps + "UnprotectTopic dead UnprotectTopic DeleteTopic " + restoreSteps,
 	"jobs CreateTopic SetGeneration AttachGroup CommitOffsets AlterGroup AlterTopic ReviewQueue ResetOffsets",
@@ -42,6 +43,8 @@ var workflows = []string{
 	"logs CreateTopic Produce Produce Produce Produce Produce Produce PlainPublish PlainPublish",
 	"keys CreateToken IssueCertificate CreateToken IssueLimitedCertificate RemoveToken Revoke RevokeSince",
 	"keys SetMember SetEncryptionKey SetTicketKey SetStandby AddFence SettleFence SetPolicy",
+	"keys SetReadmittingPolicy SetKafkaLeaders SetReadmittingPolicy SetKafkaLeaders AddFence Unfence",
+	"keys SetKafkaLeaders SetKafkaLeaders Recover SetKafkaLeaders",
 }
 
 const (

@@ -17,6 +17,7 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/batch"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/kafkatest"
+	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 )
 
 // fullTopic has a record in each segment.
@@ -103,6 +104,7 @@ func (s *site) fill(prefix string) {
 		must(s.c.Schedule(ctx, prefix+".later", client.Record{Body: fmt.Append(nil, delay)}, client.Delay(delay)))
 	}
 	s.useKafka(prefix)
+	s.useKafkaCodecs(prefix)
 	s.do(state.Encode(&certstate.CreateToken{Token: certstate.Token{Hash: enrolmentToken().Hash(),
 		Principal: "spiffe://test.example/client/new", ExpiresMs: readAt.Add(time.Hour).UnixMilli()}}))
 	s.do(state.Encode(&certstate.Revoke{By: "golden",
@@ -122,6 +124,32 @@ func (s *site) useKafka(prefix string) {
 			Topics[0].Partitions[0].ErrorCode}
 	if codes != [len(codes)]int16{} {
 		s.t.Fatalf("Kafka's error codes are %v", codes)
+	}
+}
+
+// kafkaCodecs are those whose batches are stored as their producer has compressed them.
+var kafkaCodecs = []string{"gzip", "snappy", "lz4", "zstd"}
+
+// useKafkaCodecs produces a batch in each codec.
+func (s *site) useKafkaCodecs(prefix string) {
+	name := prefix + ".codecs"
+	must(s.c.Topics().Create(s.t.Context(), name, client.TopicSpec{}))
+	k := kafkatest.Dial(s.t, s.Node, "golden")
+	defer k.Conn.Close()
+
+	for _, codec := range kafkaCodecs {
+		way := recordbatchtest.Compressions[codec]
+		header := kmsg.RecordBatch{Attributes: way.Codec, FirstTimestamp: 1_234_567_890_123, ProducerID: -1,
+			ProducerEpoch: -1, FirstSequence: -1}
+		raw := recordbatchtest.Encode(header, way.Compress,
+			kmsg.Record{Key: []byte(codec), Value: bytes.Repeat([]byte("compressed "), 500)},
+			kmsg.Record{Key: []byte("tombstone"), TimestampDelta64: 7, Headers: []kmsg.Header{{Key: "a", Value: []byte{1}}}})
+
+		answer := kafkatest.Do[*kmsg.ProduceResponse](k, &kmsg.ProduceRequest{Version: 9, Acks: -1,
+			Topics: []kmsg.ProduceRequestTopic{{Topic: name, Partitions: []kmsg.ProduceRequestTopicPartition{{Records: raw}}}}})
+		if code := answer.Topics[0].Partitions[0].ErrorCode; code != 0 {
+			s.t.Fatalf("%s: Kafka's error code is %d", codec, code)
+		}
 	}
 }
 
@@ -148,6 +176,7 @@ func (s *site) consume(name string, spec client.GroupSpec) {
 // checkFeatures makes sure of what a client cannot see.
 func (s *site) checkFeatures() {
 	var merged, compressed, compacted, repacked bool
+	var kafkaBatches int
 	for _, status := range s.Log.Status() {
 		merged = merged || status.First < status.Last
 	}
@@ -159,10 +188,16 @@ func (s *site) checkFeatures() {
 			must(batch.Parse(must(data, err), &b))
 			compressed, compacted = compressed || batch.IsCompressed(b.Records), compacted || int(b.Len()) < int(b.Count)
 			repacked = repacked || !bytes.Equal(batch.Canonical(b.Raw), b.Raw)
+			if batch.IsKafka(b.Records) {
+				kafkaBatches++
+			}
 		}
 	}
 
 	if !merged || !compressed || !compacted || !repacked {
 		s.t.Fatalf("merged %v, compressed %v, compacted %v, repacked %v", merged, compressed, compacted, repacked)
+	}
+	if kafkaBatches != len(kafkaCodecs) {
+		s.t.Fatalf("%d batches have kept their Kafka codec, want %d", kafkaBatches, len(kafkaCodecs))
 	}
 }

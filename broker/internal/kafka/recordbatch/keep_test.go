@@ -82,12 +82,13 @@ func store(t *testing.T, header kmsg.RecordBatch, limits batch.Limits) (fetched 
 // TestConsumersGetOnlyPortableStreams lists compressed forms that the broker can read. Those that some client reads
 // differently, or not at all, must be compressed again.
 func TestConsumersGetOnlyPortableStreams(t *testing.T) {
-	gzipped, zstdFrame := compressions["gzip"].compress, compressions["zstd"].compress
+	gzipped := recordbatchtest.Compressions["gzip"].Compress
+	zstdFrame := recordbatchtest.Compressions["zstd"].Compress
 	inTwo := func(compress func([]byte) []byte) func([]byte) []byte {
 		return func(plain []byte) []byte { return append(compress(plain[:100]), compress(plain[100:])...) }
 	}
 	zstdWindow := func(bytes int) func([]byte) []byte {
-		return streamed(func(out io.Writer) *zstd.Encoder {
+		return recordbatchtest.Streamed(func(out io.Writer) *zstd.Encoder {
 			w, _ := zstd.NewWriter(out, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(bytes))
 			return w
 		})
@@ -96,7 +97,7 @@ func TestConsumersGetOnlyPortableStreams(t *testing.T) {
 		w, _ := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false))
 		return w.EncodeAll(plain, nil)
 	}
-	namedMember := streamed(func(out io.Writer) *gzip.Writer {
+	namedMember := recordbatchtest.Streamed(func(out io.Writer) *gzip.Writer {
 		w := gzip.NewWriter(out)
 		w.Name = "records"
 		return w
@@ -119,8 +120,8 @@ func TestConsumersGetOnlyPortableStreams(t *testing.T) {
 		{"an empty gzip member first", 1, 3000, func(b []byte) []byte { return append(gzipped(nil), gzipped(b)...) }, false},
 		{"gzip with options", 1, 3000, namedMember, false},
 		{"snappy with extensions", 2, 3000, extendedSnappy, false},
-		{"xerial", 2, 3000, xerial, false},
-		{"lz4", 3, 3000, compressions["lz4 with large blocks and all fields"].compress, false},
+		{"xerial", 2, 3000, recordbatchtest.Compressions["xerial"].Compress, false},
+		{"lz4", 3, 3000, recordbatchtest.Compressions["lz4 with large blocks and all fields"].Compress, false},
 		{"zstd", 4, 3000, zstdFrame, true},
 		{"large zstd with its size", 4, 14_000, sizedFrame, true},
 		{"very large zstd", 4, 20_000, sizedFrame, false},
@@ -198,7 +199,7 @@ func TestSanitizedBatchIsNotKept(t *testing.T) {
 		}
 
 		fetched, kept := store(t, kmsg.RecordBatch{Attributes: 4, FirstTimestamp: in.baseMs, NumRecords: count,
-			Records: compressions["zstd"].compress(plain)}, in.limits)
+			Records: recordbatchtest.Compressions["zstd"].Compress(plain)}, in.limits)
 		if kept != strings.HasPrefix(name, "control") {
 			t.Errorf("%s: kept is %v", name, kept)
 		}

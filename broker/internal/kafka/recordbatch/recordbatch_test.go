@@ -2,18 +2,12 @@ package recordbatch_test
 
 import (
 	"bytes"
-	"compress/gzip"
-	"encoding/binary"
 	"errors"
-	"io"
 	"math"
 	"runtime"
 	"slices"
 	"testing"
 
-	"github.com/klauspost/compress/snappy"
-	"github.com/klauspost/compress/zstd"
-	"github.com/pierrec/lz4/v4"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/waxwing-mq/waxwing/broker/internal/kafka/recordbatch"
@@ -21,51 +15,6 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/test/harness/recordbatchtest"
 )
-
-func streamed[W io.WriteCloser](open func(io.Writer) W) func([]byte) []byte {
-	return func(plain []byte) []byte {
-		var out bytes.Buffer
-		w := open(&out)
-		w.Write(plain)
-		w.Close()
-		return out.Bytes()
-	}
-}
-
-func xerial(plain []byte) []byte {
-	out := []byte("\x82SNAPPY\x00\x00\x00\x00\x01\x00\x00\x00\x01")
-	for chunk := range slices.Chunk(plain, 1000) {
-		block := snappy.Encode(nil, chunk)
-		out = append(binary.BigEndian.AppendUint32(out, uint32(len(block))), block...)
-	}
-	return out
-}
-
-var compressions = map[string]struct {
-	codec    int16
-	compress func([]byte) []byte
-}{
-	"none":   {0, bytes.Clone},
-	"gzip":   {1, streamed(gzip.NewWriter)},
-	"snappy": {2, func(b []byte) []byte { return snappy.Encode(nil, b) }},
-	"xerial": {2, xerial},
-	"lz4": {3, streamed(func(out io.Writer) *lz4.Writer {
-		w := lz4.NewWriter(out)
-		w.Apply(lz4.BlockSizeOption(lz4.Block64Kb))
-		return w
-	})},
-	"lz4 with large blocks and all fields": {3, func(plain []byte) []byte {
-		return streamed(func(out io.Writer) *lz4.Writer {
-			w := lz4.NewWriter(out)
-			w.Apply(lz4.BlockChecksumOption(true), lz4.SizeOption(uint64(len(plain))))
-			return w
-		})(plain)
-	}},
-	"zstd": {4, streamed(func(out io.Writer) *zstd.Encoder {
-		w, _ := zstd.NewWriter(out, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(2<<20))
-		return w
-	})},
-}
 
 var sample = kmsg.Record{Key: []byte("k"), Value: make([]byte, 100), TimestampDelta64: 7,
 	Headers: []kmsg.Header{{Key: "trace", Value: []byte{1}}, {Key: "trace"}}}
@@ -98,10 +47,10 @@ func convert(t *testing.T, c *recordbatch.Converter, raw []byte) (all []byte, _ 
 func TestCompressions(t *testing.T) {
 	records := slices.Repeat([]kmsg.Record{sample}, 1500)
 	want, _ := convert(t, new(recordbatch.Converter), recordbatchtest.Encode(kmsg.RecordBatch{}, nil, records...))
-	for name, way := range compressions {
+	for name, way := range recordbatchtest.Compressions {
 		var c recordbatch.Converter
-		header := kmsg.RecordBatch{Attributes: way.codec}
-		bomb := recordbatchtest.Encode(header, way.compress, kmsg.Record{Value: make([]byte, 16*most)})
+		header := kmsg.RecordBatch{Attributes: way.Codec}
+		bomb := recordbatchtest.Encode(header, way.Compress, kmsg.Record{Value: make([]byte, 16*most)})
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
 		_, err := convert(t, &c, bomb)
@@ -110,12 +59,12 @@ func TestCompressions(t *testing.T) {
 			t.Errorf("%s, too large: %v after %d bytes", name, err, after.TotalAlloc-before.TotalAlloc)
 		}
 
-		half := func(b []byte) []byte { b = way.compress(b); return b[:len(b)/2] }
+		half := func(b []byte) []byte { b = way.Compress(b); return b[:len(b)/2] }
 		if _, err := convert(t, &c, recordbatchtest.Encode(header, half, records...)); err == nil {
 			t.Errorf("%s: half of the bytes are accepted", name)
 		}
 
-		raw := recordbatchtest.Encode(header, way.compress, records...)
+		raw := recordbatchtest.Encode(header, way.Compress, records...)
 		for _, c := range []*recordbatch.Converter{&c, {}} {
 			if got, err := convert(t, c, raw); err != nil || !bytes.Equal(got, want) {
 				t.Errorf("%s: %d bytes, want %d: %v", name, len(got), len(want), err)
@@ -204,9 +153,9 @@ func TestNoAllocationPerRecord(t *testing.T) {
 
 // FuzzConvert checks that what is accepted comes back the same, also with large gaps between its offsets.
 func FuzzConvert(f *testing.F) {
-	for _, way := range compressions {
-		raw := recordbatchtest.Encode(kmsg.RecordBatch{}, way.compress, sample, kmsg.Record{}, sample)
-		f.Add(way.codec, int32(3), int64(-1), raw[61:])
+	for _, way := range recordbatchtest.Compressions {
+		raw := recordbatchtest.Encode(kmsg.RecordBatch{}, way.Compress, sample, kmsg.Record{}, sample)
+		f.Add(way.Codec, int32(3), int64(-1), raw[61:])
 	}
 
 	var c recordbatch.Converter
