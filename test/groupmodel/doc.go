@@ -22,6 +22,7 @@
 //	expiry_test.go    a TTL limits only the wait for the first start; it has a cluster of its own
 //	parking_test.go   a group that can park no more jobs; it has a cluster and a model of its own
 //	ranks_test.go     higher ranks go first; likewise
+//	pairs_test.go     each pair of features, without faults or a seed; it shares no code with the model
 //
 // To add an action, write a method of scenario and give it a row in the table. Tell the model what may happen before
 // sending a request, and what has happened after the answer.

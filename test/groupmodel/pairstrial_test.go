@@ -1,4 +1,4 @@
-package pairs
+package groupmodel_test
 
 import (
 	"context"
@@ -290,7 +290,8 @@ func (tr *trial) startWorkers() (stop func()) {
 	for _, name := range tr.groups() {
 		worker := tr.cluster.Native("worker")
 		workers.Go(func() {
-			if err := worker.Consume(ctx, name, options, handlers[name]); ctx.Err() == nil {
+			err := worker.Consume(ctx, name, options, handlers[name])
+			if ctx.Err() == nil {
 				tr.t.Errorf("the worker of %s has ended: %v", name, err)
 			}
 		})

@@ -1,4 +1,4 @@
-package pairs
+package groupmodel_test
 
 import (
 	"errors"

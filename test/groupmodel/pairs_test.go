@@ -1,4 +1,4 @@
-package pairs
+package groupmodel_test
 
 import (
 	"errors"
@@ -88,6 +88,10 @@ var features = []feature{
 		variants: []func(*job){func(j *job) { j.transaction = committed }, func(j *job) { j.transaction = aborted }}},
 }
 
+// TestFeaturesInPairs publishes every combination of two features' variants between plain jobs with the same key. It
+// then stops the leader, runs the workers, and compares what they got with the documented behavior.
+//
+// To add a feature, add a row to features, and its rule to pairscheck_test.go.
 func TestFeaturesInPairs(t *testing.T) {
 	for i, a := range features {
 		for _, b := range features[i+1:] {
