@@ -1,13 +1,10 @@
 package soak
 
 import (
-	"context"
 	"errors"
 	"os"
 	"path/filepath"
-	"time"
 
-	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/powercut"
 )
@@ -58,40 +55,4 @@ func (s *site) emptyDisk(id string) {
 	for _, name := range names {
 		s.must(os.RemoveAll(name))
 	}
-}
-
-// fillDisk takes every block of a node's disk, and then whatever the node frees. The node must keep running and serve
-// its metrics. With restart, it must also stop cleanly and start on the full disk.
-func fillDisk(n *nemesis, id string, restart bool) {
-	disk := n.disks[id]
-
-	// The disk fills in two steps, as from a growing log. One step could fall between a check for space and the write,
-	// which may end the node (docs/reference/guarantees.md).
-	n.must(disk.Leave(24 << 20))
-	tick.Pause(n.ctx, 3*time.Second)
-	n.must(disk.Fill())
-
-	var fillErr error
-	stopFilling := tick.Start(n.ctx, func(ctx context.Context) {
-		for range tick.Every(ctx, 200*time.Millisecond) {
-			fillErr = errors.Join(fillErr, disk.Fill())
-		}
-	})
-	defer stopFilling()
-
-	n.suffer(func() {
-		n.await("the metrics of "+id, func(ctx context.Context) error {
-			_, err := n.metrics(ctx, id)
-			return err
-		})
-	})
-
-	if restart {
-		n.stop(id)
-		n.spawn(id)
-		tick.Pause(n.ctx, 5*time.Second)
-	}
-
-	stopFilling()
-	n.must(errors.Join(fillErr, disk.Free()))
 }
