@@ -31,8 +31,9 @@ type Order struct {
 	Letters  map[time.Time]bool     // when each of its dead letters was made
 }
 
-// OrderCounts is what the group of the orders has counted meanwhile.
-type OrderCounts struct{ Expired, Lost uint64 }
+// OrderCounts is what the group of the orders has counted meanwhile. Erasure can take an order whose TTL has ended
+// before the group gets to it, and the order then counts as removed, or as lost if it had started.
+type OrderCounts struct{ Expired, Removed, Lost uint64 }
 
 // CheckOrders accounts for each order, once the groups have no backlog. Those of a key must be listed in the order in
 // which they were published.
@@ -46,7 +47,7 @@ func CheckOrders(orders []*Order, counts OrderCounts) []history.Violation {
 		if o.Outcome != history.OK {
 			continue
 		}
-		if o.Expires && o.Started.IsZero() && len(o.Letters) == 0 {
+		if o.Expires && o.Finished.IsZero() && len(o.Letters) == 0 {
 			expired++
 		}
 		if !o.Due.IsZero() { // A scheduled order takes its place when it is due.
@@ -64,8 +65,8 @@ func CheckOrders(orders []*Order, counts OrderCounts) []history.Violation {
 		}
 	}
 
-	if counts.Lost > 0 || counts.Expired < expired {
-		c.violation(history.Lost, "", 0, "%d orders with a TTL never started, and the group counts %+v", expired, counts)
+	if counts.Expired+counts.Removed+counts.Lost < expired {
+		c.violation(history.Lost, "", 0, "%d orders with a TTL are unfinished, and the group counts %+v", expired, counts)
 	}
 	return c.violations
 }

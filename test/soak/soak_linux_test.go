@@ -176,8 +176,15 @@ func (l *load) report(of string, h *History) {
 	l.judge(of, h.Check())
 }
 
-// judge shows the first violations of each kind, and ends the run if there are any.
+// judge ends the run if there are violations.
 func (s *site) judge(of string, violations []history.Violation) {
+	if kinds := s.show(violations); len(kinds) > 0 {
+		s.must(fmt.Errorf("violations in %s: %v", of, kinds))
+	}
+}
+
+// show fails the test with the first violations of each kind, and returns the number of each.
+func (s *site) show(violations []history.Violation) map[string]int {
 	kinds := map[string]int{}
 	for _, v := range violations {
 		kinds[v.Kind]++
@@ -185,8 +192,5 @@ func (s *site) judge(of string, violations []history.Violation) {
 			s.t.Error(v)
 		}
 	}
-
-	if len(violations) > 0 {
-		s.must(fmt.Errorf("violations in %s: %v", of, kinds))
-	}
+	return kinds
 }
