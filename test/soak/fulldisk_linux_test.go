@@ -49,7 +49,8 @@ func fillDisk(n *nemesis, id string, restart bool) {
 }
 
 // supervised is a node that may exit with SIGBUS, because another process can take the last block just before Badger
-// writes to a memory map (docs/reference/guarantees.md). It is then started again, and must have lost nothing.
+// writes to a memory map (docs/reference/guarantees.md). That fails the test. The node is started again, so that the
+// audit still shows whether it has lost records.
 type supervised struct {
 	*nemesis
 	id         string
@@ -68,15 +69,14 @@ func (s *supervised) watch() {
 	s.logBytes = len(s.log())
 }
 
-// restart starts the node after it has ended with an error, which may be nil.
+// restart starts the node again. ended is nil after a clean stop.
 func (s *supervised) restart(ended error) {
 	if ended != nil {
 		if !bytes.Contains(s.log()[s.logBytes:], []byte("[signal SIGBUS")) {
 			s.must(fmt.Errorf("%s has ended on a full disk: %w", s.id, ended))
 		}
 
-		s.logf("  %s has ended with SIGBUS", s.id)
-		s.counts["SIGBUS on a full disk"]++
+		s.t.Errorf("%s has ended with SIGBUS on a full disk", s.id)
 		s.hasCrashed = true
 	}
 

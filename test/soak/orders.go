@@ -32,7 +32,7 @@ type Order struct {
 }
 
 // OrderCounts is what the group of the orders has counted meanwhile. Erasure can take an order whose TTL has ended
-// before the group gets to it, and the order then counts as removed, or as lost if it had started.
+// before the group gets to it, and the order then counts as removed.
 type OrderCounts struct{ Expired, Removed, Lost uint64 }
 
 // CheckOrders accounts for each order, once the groups have no backlog. Those of a key must be listed in the order in
@@ -65,7 +65,7 @@ func CheckOrders(orders []*Order, counts OrderCounts) []history.Violation {
 		}
 	}
 
-	if counts.Expired+counts.Removed+counts.Lost < expired {
+	if counts.Lost > 0 || counts.Expired+counts.Removed < expired {
 		c.violation(history.Lost, "", 0, "%d orders with a TTL are unfinished, and the group counts %+v", expired, counts)
 	}
 	return c.violations

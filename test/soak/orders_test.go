@@ -45,6 +45,7 @@ func TestCheckOrdersFindsViolations(t *testing.T) {
 		"never read":     {func(o []*Order, _ *OrderCounts) { o[lastOrder].Read = time.Time{} }, history.Lost},
 		"no dead letter": {func(o []*Order, _ *OrderCounts) { o[deadOrder].Letters = nil }, history.Lost},
 		"not expired":    {func(_ []*Order, n *OrderCounts) { n.Expired = 0 }, history.Lost},
+		"counted lost":   {func(_ []*Order, n *OrderCounts) { n.Lost = 1 }, history.Lost},
 		"erased":         {func(_ []*Order, n *OrderCounts) { *n = OrderCounts{Removed: 1} }, ""},
 		"two letters":    {func(o []*Order, _ *OrderCounts) { o[deadOrder].Letters[second(20)] = true }, history.Doubled},
 		"stored twice":   {func(o []*Order, _ *OrderCounts) { o[lastOrder].Places[history.Place{}] = true }, history.Doubled},
