@@ -98,6 +98,12 @@ def test_certificates_may_be_text_and_sessions_resume(waxwing_broker: Broker, pr
             assert client.connect().resumed
 
 
+def test_pem_may_have_a_byte_order_mark_and_lack_a_line_end(waxwing_broker: Broker) -> None:
+    cert, key, ca = (Path(waxwing_broker.env[f"WAXWING_{part}"]).read_text() for part in ("CERT", "KEY", "CA"))
+    with Client(cert=cert.rstrip() + ca, key="\ufeff" + key, ca=ca.rstrip() + ca) as client:
+        assert client.connect().identity.startswith("spiffe://")
+
+
 def test_each_step_of_connecting_fails_with_advice(waxwing_broker: Broker, tmp_path: Path) -> None:
     cli(waxwing_broker, "pki", "init", tmp_path / "pki", "--trust-domain", "dev.waxwing.local")
     stranger = issue(waxwing_broker, "stranger", tmp_path, pki=tmp_path / "pki")

@@ -48,9 +48,13 @@ export function loadCredentials(target: Target, current?: Credentials): Credenti
 }
 
 function read(what: string, text: string | Buffer | undefined, file: string | undefined): string {
-  if (text) return text.toString();
-  if (file) return readFileSync(file, "utf8");
-  throw new Error(`the ${what} is missing; set WAXWING_CERT, WAXWING_KEY and WAXWING_CA, or select a context`);
+  const pem = text || (file ? readFileSync(file) : undefined);
+  if (!pem) {
+    throw new Error(`the ${what} is missing; set WAXWING_CERT, WAXWING_KEY and WAXWING_CA, or select a context`);
+  }
+
+  // OpenSSL finds a block only at the start of a line, and files may have been joined without a line end.
+  return pem.toString().replace(/(?<=.)-----BEGIN /g, "\n$&");
 }
 
 function parse(what: string, pem: string): X509Certificate {

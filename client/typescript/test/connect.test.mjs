@@ -296,6 +296,13 @@ test("variables may hold PEM text, and no error shows a key", async (t) => {
   assert.match(await connect(`wxt1_${"marked_".repeat(12)}`), /^"connect: .*if it is base64, decode it"$/);
 });
 
+test("PEM may have a byte order mark, and lack a line end", async (t) => {
+  const { cert, key } = pem(broker.options);
+  const ca = readFileSync(broker.options.caFile, "utf8");
+  const joined = { cert: `${cert}`.trimEnd() + ca, key: `\ufeff${key}`, ca: ca.trimEnd() + ca };
+  assert.match(await clientOf(t, broker, joined).connect(), /^spiffe:/);
+});
+
 test("wrong options and handlers are refused, and nothing is done", async (t) => {
   const client = clientOf(t, broker);
   await fill(client, "wrong", []);

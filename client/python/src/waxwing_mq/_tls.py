@@ -242,14 +242,17 @@ def _context(cert: bytes, key: bytes, ca: bytes) -> ssl.SSLContext:
     context.set_alpn_protocols([ALPN])
     context.load_verify_locations(cadata=b"\n".join(_CERTIFICATE.findall(ca)).decode())
 
+    # OpenSSL finds a block only at the start of a line, and so not after a byte order mark or a missing line end.
+    pair = (cert + key).replace(b"-----BEGIN ", b"\n-----BEGIN ")
+
     # The module ssl reads keys only from files. On Linux that file is in memory. The password prevents a prompt.
     if sys.platform == "linux" and hasattr(os, "memfd_create") and os.path.isdir("/proc/self/fd"):
         with open(os.memfd_create("waxwing"), "wb", buffering=0) as memory:
-            memory.write(cert + b"\n" + key)
+            memory.write(pair)
             context.load_cert_chain(f"/proc/self/fd/{memory.fileno()}", password="")
     else:
         with tempfile.TemporaryDirectory() as folder:
-            Path(folder, "pair").write_bytes(cert + b"\n" + key)
+            Path(folder, "pair").write_bytes(pair)
             context.load_cert_chain(Path(folder, "pair"), password="")
     return context
 
