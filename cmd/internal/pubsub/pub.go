@@ -58,7 +58,7 @@ Lines are published as they arrive, and may be UTF-8, or UTF-16 with a byte orde
 json, the command prints one line for each acknowledged record.
 
 The command checks the topic before it reads from a pipe. It continues after an invalid or oversized
-record, but stops after 20 such records in a row. Any other error stops the command.
+record, but stops after 20 such records in a row. A malformed line or any other error stops it.
 
 With --delay or --at, the records are scheduled: the broker stores them and delivers them when they
 are due, at most one year later.
