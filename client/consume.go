@@ -21,21 +21,22 @@ const (
 
 // Consume joins a group and calls fn for every record, one at a time unless ConsumeOptions.Concurrency says otherwise.
 //
-// If fn returns nil, the record is acknowledged. If fn returns an error, the record is delivered again after the
-// group's backoff, and Consume continues (see ConsumeOptions.OnError). If that was its last delivery, the dead record
-// keeps the text of the error. The acknowledgement does not wait for records that fn has only queued: fn must add
-// them to a PublishSet, and return the error of its Wait. To wait without using up an attempt, return Postpone.
+// If fn returns nil before its context ends, the record is acknowledged. If fn returns an error, the record is
+// delivered again after the group's backoff, and Consume continues (see ConsumeOptions.OnError). If that was its last
+// delivery, the dead record keeps the text of the error. The acknowledgement does not wait for records that fn has only
+// queued: fn must add them to a PublishSet, and return the error of its Wait. To wait without using up an attempt,
+// return Postpone.
 //
 // Each failure is logged. So is a panic of fn, with its stack; Consume does not stop the panic.
 //
 // Without ConsumeOptions.Timeout, fn may take as long as it needs, because Consume keeps extending the record's lease.
 // If the lease is lost nevertheless, the context of fn ends with the cause ErrLeaseLost (see
-// Delivery.KeepAliveContext), and an error of fn is ignored. An acknowledgement that came too late is logged to
+// Delivery.KeepAliveContext), and the record is delivered again. An acknowledgement that came too late is logged to
 // Options.Logger.
 //
 // To stop, end ctx. The context of fn has the values of ctx, and ends ConsumeOptions.Grace later. Records that fn never
 // got return to the group, and do not count as delivered. So does the record that fn is working on, if fn fails after
-// the end of ctx, if it ignores the end of its own context for a second, or if Client.Close is called meanwhile.
+// the end of ctx, if its own context ends, or if Client.Close is called meanwhile.
 //
 // Consume returns with the error of ctx, with an error of OnError or one that ends the membership, or with nil after
 // Client.Close. It first waits for all calls of fn that are within their time limit, and then up to 5 s until their
@@ -136,6 +137,11 @@ func (w *workers) settle(ctx, leaseCtx context.Context, d *Delivery, err error) 
 	postponement, postponed := errors.AsType[*PostponeError](err)
 
 	switch {
+	case err == nil && leaseCtx.Err() != nil:
+		// The handler may have returned because of the interruption, with its work undone.
+		w.loggerFor(d).Warn("handler returned after its context had ended, so the record is not acknowledged",
+			"cause", context.Cause(leaseCtx))
+		d.Release()
 	case err == nil:
 		d.settle(d.item(protocol.SettleAck), func(err error) {
 			if errors.Is(err, ErrStaleDelivery) {

@@ -44,10 +44,10 @@ type ConsumeOptions struct {
 	Grace time.Duration
 
 	// Timeout limits each run of the handler of Consume; 0 means no limit. The handler's context then ends with the cause
-	// ErrHandlerTimeout. If the handler has not returned a second later, the delivery fails without it, and the record
-	// may run elsewhere. Such a handler is left behind: the next record starts beside it, even with a Concurrency of 1.
-	// If more than 100 are still running, and more than Concurrency, Consume returns an error that matches
-	// ErrHandlerTimeout. OpenConsumer does not use it.
+	// ErrHandlerTimeout, and the delivery fails. If the handler has not returned a second later, the record may run
+	// elsewhere. Such a handler is left behind: the next record starts beside it, even with a Concurrency of 1. If more
+	// than 100 are still running, and more than Concurrency, Consume returns an error that matches ErrHandlerTimeout.
+	// OpenConsumer does not use it.
 	Timeout time.Duration
 }
 

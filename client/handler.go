@@ -40,10 +40,13 @@ func (w *workers) callWithin(ctx context.Context, d *Delivery) error {
 	}
 
 	result.continuePanic()
-	if result.err != nil && errors.Is(context.Cause(ctx), exceeded) && !errors.Is(result.err, exceeded) {
-		return fmt.Errorf("%w: %w", exceeded, result.err)
+	switch {
+	case !errors.Is(context.Cause(ctx), exceeded), errors.Is(result.err, exceeded):
+		return result.err
+	case result.err == nil: // The handler may have given up at the limit.
+		return exceeded
 	}
-	return result.err
+	return fmt.Errorf("%w: %w", exceeded, result.err)
 }
 
 // handlerResult is how a handler has ended in a goroutine of its own.

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
@@ -205,4 +206,43 @@ func TestFailedJobsAreAlwaysLogged(t *testing.T) {
 			panic("out of range")
 		}))
 	})
+}
+
+// TestInterruptedHandlerDoesNotAcknowledge has a handler that gives up its job, and returns nil, when its context ends.
+func TestInterruptedHandlerDoesNotAcknowledge(t *testing.T) {
+	suite.Need(t, suite.Check)
+	for name, c := range map[string]struct {
+		timeout   time.Duration
+		interrupt func(w *worker, stop func())
+	}{
+		"time limit": {time.Second, func(*worker, func()) {}},
+		"stop":       {0, func(_ *worker, stop func()) { stop() }},
+		"outage": {0, func(w *worker, _ func()) {
+			w.setDown(true)
+			time.Sleep(6 * time.Second)
+			w.setDown(false)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withWorkQueue(t, 0, client.GroupSpec{}, func(t *testing.T, q *workQueue) {
+				q.add(1, 0)
+				w := q.connect("a", nil)
+				ctx, stop := context.WithCancel(t.Context())
+				defer stop()
+
+				go w.Consume(ctx, "billing", client.ConsumeOptions{Timeout: c.timeout},
+					func(ctx context.Context, _ *client.Delivery) error {
+						<-ctx.Done()
+						stop()
+						return nil
+					})
+				synctest.Wait()
+				c.interrupt(w, stop)
+				time.Sleep(time.Minute)
+
+				q.start("b")
+				q.after(time.Minute, 1)
+			})
+		})
+	}
 }

@@ -158,6 +158,8 @@ def test_jobs_that_are_interrupted_without_a_majority_have_not_failed(cluster: C
         if len(first_runs) < 4:
             first_runs.append(job)
             until(lambda: job.lease_lost)
+            if job.offset == 0:
+                return
             raise mq.Reject("interrupted") if job.offset % 2 else InterruptedError
         done.add(job.offset)
 
@@ -170,5 +172,5 @@ def test_jobs_that_are_interrupted_without_a_majority_have_not_failed(cluster: C
         with cluster.killed(*others):
             until(lambda: all(job.lease_lost for job in first_runs))
 
-        until(lambda: len(done) + client.describe_group(name).dead == 4)
+        settled(client, name)
         assert done == {0, 1, 2, 3}

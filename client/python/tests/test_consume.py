@@ -132,6 +132,47 @@ def test_a_stop_lets_handlers_finish_and_gives_the_rest_back(waxwing: Client, na
     assert sorted((record.offset, record.attempt) for record in rest) == [(i, 1) for i in range(1, 10)]
 
 
+def test_a_handler_that_returns_at_its_interruption_has_not_finished(waxwing: Client, name: str) -> None:
+    fill(waxwing, name, 1, max_deliver=1)
+
+    async def main() -> None:
+        async def handle(_: Delivery) -> None:
+            worker.cancel()
+            with suppress(asyncio.CancelledError):
+                await asyncio.sleep(PATIENCE)
+
+        async with AsyncClient() as client:
+            worker = asyncio.create_task(client.consume(name, handle, grace=0.1))
+            with pytest.raises(asyncio.CancelledError):
+                await worker
+
+    asyncio.run(main())
+    again: list[Delivery] = []
+    background(lambda: waxwing.consume(name, again.append))
+    settled(waxwing, name)
+    assert [record.attempt for record in again] == [1]
+
+
+def test_a_handler_that_cancels_its_own_task_fails_only_its_job(waxwing: Client, name: str) -> None:
+    fill(waxwing, name, 1, backoff=[0.01])
+
+    async def main() -> int:
+        attempts = asyncio.Queue[int]()
+
+        async def handle(record: Delivery) -> None:
+            if record.attempt == 1:
+                asyncio.current_task().cancel()
+                await asyncio.sleep(PATIENCE)
+            attempts.put_nowait(record.attempt)
+
+        async with AsyncClient() as client:
+            worker = asyncio.create_task(client.consume(name, handle))
+            worker.add_done_callback(lambda _: attempts.shutdown())
+            return await asyncio.wait_for(attempts.get(), PATIENCE)
+
+    assert asyncio.run(main()) == 2
+
+
 def test_consuming_goes_on_after_three_cuts(waxwing: Client, proxy: Proxy, name: str) -> None:
     fill(waxwing, name, 3000)
     seen = []

@@ -20,8 +20,9 @@ export interface ConsumeOptions {
 }
 
 /**
- * If it returns, the record is acknowledged. If it throws, the record comes again; see also Retry, Postpone and Reject.
- * Each call starts with the values that AsyncLocalStorage had when `consume` was called.
+ * If it returns before the delivery's signal aborts, the record is acknowledged. If it throws, the record comes again;
+ * see also Retry, Postpone and Reject. Each call starts with the values that AsyncLocalStorage had when `consume` was
+ * called.
  */
 export type Handler = (delivery: Delivery) => unknown;
 
@@ -96,7 +97,8 @@ export class Worker extends Member<Delivery> {
   async #await(work: Work, result: PromiseLike<unknown>): Promise<void> {
     try {
       await result;
-      this.finish(work, Op.ack);
+      // After an abort, the handler may have returned with its work undone.
+      this.finish(work, work.lease === "held" ? Op.ack : Op.release);
     } catch (error) {
       this.#onThrown(work, error);
     }

@@ -84,6 +84,7 @@ test("jobs that are aborted while there is no majority keep their only attempt",
     if (jobs.length > 4) return;
 
     await once(job.signal, "abort");
+    if (job.offset === 3) return;
     if (job.offset === 1) throw new Reject("no use", { cause: job.signal.reason });
     throw job.offset === 0 ? new Error("the driver's own word for an abort") : job.signal.reason;
   };

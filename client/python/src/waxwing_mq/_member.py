@@ -270,7 +270,7 @@ class Member(Worker[Delivery]):
         if isinstance(error, Postpone):
             op = _POSTPONE
             delay = error.delay
-        elif error is not None and job.lease_lost:  # The interruption may be the cause, so no attempt is counted.
+        elif job.lease_lost:  # The interruption may be why the handler has failed, or has returned early.
             op = _RELEASE
             log.warning("%s: attempt %d of %r was interrupted", self.what, job.attempt, job, exc_info=error)
         elif error is not None:
@@ -282,12 +282,11 @@ class Member(Worker[Delivery]):
         with self.lock:
             slot.job = None
 
-            if not slot.abandoned or (op == _ACK and job not in self._forgotten):
-                # An abandoned record is still acknowledged after a success, because the broker may accept a late ack.
-                self._settle_locked(op, job, reason, delay)
             if slot.abandoned:
                 self._forgotten.discard(job)
                 self.engine.soon(self._raise_demand)
+            else:
+                self._settle_locked(op, job, reason, delay)
 
             # If the limit of frames is reached, the next answer sends the settlement.
             if not self._send_scheduled and len(self._in_flight) < _SETTLE_FRAMES_MAX:

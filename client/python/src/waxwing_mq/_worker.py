@@ -224,8 +224,8 @@ class Worker[Job: Message | Request](Stream):
         slot.awaitable = awaitable
         try:
             return await awaitable
-        except BaseException as error:
-            self._stop_if_loop_ends(slot, job, error)
+        except BaseException:
+            self._stop_if_loop_ends(slot, job)
             raise
         finally:
             slot.task = slot.awaitable = None
@@ -263,7 +263,7 @@ class Worker[Job: Message | Request](Stream):
                 slot.awaitable = handler(job)
                 result = await slot.awaitable
         except BaseException as error:
-            loop_ends = self._stop_if_loop_ends(slot, job, error)
+            loop_ends = self._stop_if_loop_ends(slot, job)
             self._fail(slot, job, error)
             if loop_ends:
                 slot.exited = True
@@ -271,15 +271,10 @@ class Worker[Job: Message | Request](Stream):
         else:
             self.finish(slot, job, result, None)
 
-    def _stop_if_loop_ends(self, slot: Slot[Job], job: Job, error: BaseException) -> bool:
-        """If others than the worker have cancelled the handler, gives its job back, stops, and returns True."""
+    def _stop_if_loop_ends(self, slot: Slot[Job], job: Job) -> bool:
+        """If others have cancelled both the handler and the caller, gives the job back, stops, and returns True."""
         assert slot.task and self._caller
-        if slot.task.cancelling() <= int(slot.cancelled):
-            return False
-
-        # The count alone proves nothing: a handler may cancel its own task, and then handle that.
-        is_cancelled = isinstance(error, asyncio.CancelledError) and not slot.cancelled
-        if not is_cancelled and not self._caller.cancelling():
+        if slot.task.cancelling() <= int(slot.cancelled) or not self._caller.cancelling():
             return False
 
         self.request_stop()
