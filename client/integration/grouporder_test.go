@@ -2,9 +2,12 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -211,5 +214,44 @@ func publishSizes(t *testing.T, c *client.Client, records int) {
 		if _, err := f.Wait(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+// TestReplayWaitsForItsKeyAfterAnElection: a new leader finds the replay before the later record that is still running.
+func TestReplayWaitsForItsKeyAfterAnElection(t *testing.T) {
+	suite.Need(t, suite.Check)
+	for _, steps := range [][]string{{"replay", "election"}, {"election", "replay"}} {
+		t.Run(strings.Join(steps, ", "), func(t *testing.T) {
+			withWorkQueue(t, 3, client.GroupSpec{Order: client.OrderKey}, func(t *testing.T, q *workQueue) {
+				for _, takes := range []string{"0s", "5m"} {
+					check(t, errOf(q.admin.Publish(t.Context(), "orders", client.Record{Key: []byte("k"), Body: []byte(takes)})))
+				}
+
+				var hasFailed atomic.Bool
+				q.work(q.connect("a", nil), client.ConsumeOptions{}, func(ctx context.Context, d *client.Delivery) error {
+					if hasFailed.Swap(true) {
+						return nil
+					}
+					return errors.Join(d.Term(ctx, "not yet"), errors.New("dead"))
+				})
+
+				for _, step := range steps {
+					time.Sleep(time.Minute)
+					if step == "replay" {
+						check(t, errOf(q.admin.Groups().Replay(t.Context(), "billing", deadOf(t, q.admin)...)))
+					} else {
+						q.Stop(q.Leader().ID)
+					}
+				}
+
+				q.start("b")
+				if done := q.doneAfter(time.Minute); done != 0 {
+					t.Error("the replay has run beside another record with its key")
+				}
+				if done := q.doneAfter(3 * time.Minute); done != 2 {
+					t.Errorf("%d jobs are done, want 2", done)
+				}
+			})
+		})
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/waxwing-mq/waxwing/broker/internal/group/lease"
 	"github.com/waxwing-mq/waxwing/cluster/state"
 	"github.com/waxwing-mq/waxwing/protocol"
+	"github.com/waxwing-mq/waxwing/protocol/topic"
 )
 
 // leaseLocked leases records: first to members whose programs wait, then into the buffers of fast members.
@@ -27,6 +28,13 @@ func (c *coordinator) assignLocked(now time.Time, view *state.View, wants func(m
 	if !c.canLeaseLocked(now, source) {
 		return
 	}
+
+	// This must use the same view as the source, which ends each partition at its open transactions.
+	c.table.HiddenFrom = func(id topic.PartitionID) (int64, bool) {
+		openedMs, ok := view.OpenSince(id)
+		return sequence(openedMs, true), ok
+	}
+	defer func() { c.table.HiddenFrom = nil }() // An idle group must not keep an old view alive.
 
 	// With as many candidates as records, each share is one record. More candidates would not change that.
 	search := c.searchCandidatesLocked(now, wants)

@@ -79,7 +79,7 @@ const settledAheadMax = 1 << 31
 func (c *Cursor) Start() topic.Offset { return c.start }
 
 // Settled reports whether a record needs no delivery any more.
-func (c *Cursor) Settled(at topic.Offset) bool { return c.settledOnce(at) && !c.isReplay(at) }
+func (c *Cursor) Settled(at topic.Offset) bool { return c.settledOnce(at) && !c.IsReplay(at) }
 
 // settledOnce reports whether a record has been settled, even if it now waits for a replay.
 func (c *Cursor) settledOnce(at topic.Offset) bool {
@@ -180,7 +180,7 @@ func (c *Cursor) PendingReplayCount() int { return c.replays.len() }
 // Redelivered reports whether a record has started before and will be delivered again. Such a record does not expire: a
 // time to live limits only the wait for the first start.
 func (c *Cursor) Redelivered(at topic.Offset) bool {
-	return c.isReplay(at) || c.Attempt(at).Count > 0 || c.isInterrupted(at)
+	return c.IsReplay(at) || c.Attempt(at).Count > 0 || c.isInterrupted(at)
 }
 
 // RedeliversFrom reports whether Redelivered is true of any record from an offset on.
@@ -197,7 +197,8 @@ func (c *Cursor) RedeliversFrom(at topic.Offset) bool {
 	return false
 }
 
-func (c *Cursor) isReplay(at topic.Offset) bool {
+// IsReplay reports whether a record was settled, and is to be delivered again.
+func (c *Cursor) IsReplay(at topic.Offset) bool {
 	_, ok := sparseGet(c.replays, at)
 	return ok
 }

@@ -296,7 +296,8 @@ func (m *Machine) finishTransaction(old *Transaction, phase TransactionPhase, e 
 		// Appending the marker also wakes the readers that wait for the transaction.
 		e.Appends = append(e.Appends, m.parts.StoreMarker(part))
 		if !commit {
-			m.addAborted(&transactionRange{part.ID(), old.Producer, at.Offset, part.Next(), old.Owner.Principal})
+			m.addAborted(&transactionRange{Partition: part.ID(), Producer: old.Producer, First: at.Offset, End: part.Next(),
+				Principal: old.Owner.Principal})
 		}
 	}
 

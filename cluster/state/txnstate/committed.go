@@ -16,6 +16,7 @@ type transactionRange struct {
 	Producer   int64
 	First, End topic.Offset // End is 0 while the transaction is open
 	Principal  string
+	OpenedMs   int64 // log time at which an open transaction began; not stored
 }
 
 // abortedKey sorts aborted ranges by partition, producer and end. A search from it finds the producer's first range
@@ -83,7 +84,7 @@ func (v *TransactionView) AbortedSpans() map[topic.PartitionID]topic.OffsetRange
 // addOpen notes the first record of an open transaction in a partition.
 func (v *TransactionView) addOpen(t *Transaction, at topic.Position) {
 	btree.Set(&v.openRanges, field.PairKey(uint64(at.Partition), uint64(at.Offset)),
-		&transactionRange{Partition: at.Partition, Producer: t.Producer, First: at.Offset})
+		&transactionRange{Partition: at.Partition, Producer: t.Producer, First: at.Offset, OpenedMs: t.ChangedMs})
 }
 
 // OpenFrom returns the first offset of each open transaction in a partition, by its KafkaProducer.
@@ -96,6 +97,16 @@ func (v *TransactionView) OpenFrom(id topic.PartitionID) map[[16]byte]topic.Offs
 		open[KafkaProducer(at.Producer, true)] = at.First
 	}
 	return open
+}
+
+// OpenSince returns a log time, in milliseconds, before which no record from Stable on was appended. It returns false
+// if the partition has no open transaction.
+func (v *TransactionView) OpenSince(id topic.PartitionID) (timeMs int64, ok bool) {
+	open, ok := btree.First(&v.openRanges, field.PairKey(uint64(id), 0))
+	if !ok || open.Partition != id {
+		return 0, false
+	}
+	return open.OpenedMs, true
 }
 
 // Stable returns the last stable offset of a partition: all records below it are committed or aborted. Without an open

@@ -28,14 +28,20 @@ func (t *Table) Seize(now time.Time, operator Member, attempts map[Record]uint64
 	}
 
 	// An entry that stayed in a heap would hold up the record's key until its old due time.
+	var seized []waitingRecord
 	for w := range t.heaps() {
 		*w = slices.DeleteFunc(*w, func(waiting waitingRecord) bool {
 			_, isSeized := attempts[waiting.Record]
 			if isSeized {
-				t.heldAt(waiting.Record).orderKey = waiting.orderKey
+				seized = append(seized, waiting)
 			}
 			return isSeized
 		})
 		heap.Init(w)
+	}
+
+	// This can add to the heaps, so it waits until they are whole again.
+	for _, waiting := range seized {
+		t.setKey(waiting.Record, waiting.orderKey)
 	}
 }

@@ -23,6 +23,8 @@ type partition struct {
 	merged           []*partition   // the partitions that are read together, including this one
 	list             *partitionList // the list that it is in; nil if Take need not look at it
 
+	deferredReplays []deferredReplay // see replay.go
+
 	scanRequiredBelow topic.Offset // see RequireScan
 
 	givenBack map[topic.Offset]bool // the unsettled records that GiveBack has delayed
@@ -145,6 +147,7 @@ func (t *Table) syncWithCursor(p *partition, cursor *groupstate.Cursor) {
 	if p.replays != cursor.Replays {
 		p.replays = cursor.Replays
 		p.unscannedReplays = nil
+		p.deferredReplays = nil
 		from = 0
 	}
 

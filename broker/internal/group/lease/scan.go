@@ -127,12 +127,12 @@ func (t *Table) AddScanned(r Record, scanned []Scanned) {
 		at := p.unscannedReplays[0]
 		p.unscannedReplays = p.unscannedReplays[1:]
 		orderKey := scanned[at-r.Offset].Key
-		if orderKey == Skipped {
+		if orderKey == Skipped || t.deferReplay(p, at, orderKey) {
 			continue
 		}
-		if blocked := t.enqueue(p, at, orderKey); !blocked {
-			t.unblock(Record{p.id, at}, orderKey)
-		}
+
+		t.queueReplay(p, at, orderKey)
+		t.setKey(Record{p.id, at}, orderKey)
 	}
 
 	// The scan may have begun below p.next, for example at a replay.

@@ -80,6 +80,10 @@ type Table struct {
 	// nil.
 	ScanWaits func(topic.PartitionID) bool
 
+	// HiddenFrom returns a lower bound for the Scanned.Sequence of the records that an open transaction hides behind the
+	// end of a partition, or false if there are none. It may be nil.
+	HiddenFrom func(topic.PartitionID) (sequence int64, ok bool)
+
 	// OnRoom is called when one of the numbers that Held returns for a member falls.
 	OnRoom func(Member)
 
@@ -107,6 +111,8 @@ type Table struct {
 	isolated       map[*holder]bool // the holders that may have an isolatedUntil; Due removes the others
 	interrupted    []Ended          // see TakeInterrupted
 
+	unknownKeys map[topic.PartitionID]int // the number of leases with unknownKey, if not 0
+
 	lastDelivery map[Record]delivery // for each retry and suspect; its member may still settle it late
 	recheckAt    time.Time           // a time for Due that the tops of the heaps do not show
 	unblocked    uint64              // see Unblocked
@@ -129,7 +135,8 @@ type Table struct {
 func New(ackWait time.Duration, maxInFlight int) *Table {
 	return &Table{ackWait: ackWait, maxInFlight: maxInFlight, ranks: []*rank{{}}, holders: map[Member]*holder{},
 		lastDelivery: map[Record]delivery{}, refused: map[Record]time.Duration{}, isolated: map[*holder]bool{},
-		OnRoom: func(Member) {}, SpareBytes: math.MaxInt, Counted: func(_ Record, number uint64) uint64 { return number }}
+		unknownKeys: map[topic.PartitionID]int{}, OnRoom: func(Member) {}, SpareBytes: math.MaxInt,
+		Counted: func(_ Record, number uint64) uint64 { return number }}
 }
 
 // NewScanning returns a table that leases a record only after it was scanned (AddScanned), and leases records with the
@@ -173,6 +180,9 @@ func (t *Table) hold(r Record, h heldRecord) {
 	h.holder.held++
 	h.holder.active++
 	t.noteExpiry(h.until)
+	if h.orderKey == unknownKey {
+		t.unknownKeys[r.Partition]++
+	}
 }
 
 // setSettling sets h.settling, and keeps the member's number of active leases in step. The member's isolation ends once
@@ -216,6 +226,9 @@ func (t *Table) release(r Record, h *heldRecord) {
 	h.holder.held--
 	t.OnRoom(h.holder.name)
 	t.dropIfEmpty(h.holder)
+	if h.orderKey == unknownKey {
+		t.forgetUnknownKey(r.Partition)
+	}
 	t.held.Delete(uint64(r.Partition), int64(r.Offset))
 }
 

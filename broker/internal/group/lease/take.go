@@ -217,9 +217,7 @@ func (t *takeCall) nextDue(from *waitingHeap) (_ waitingRecord, attempt uint64, 
 		case h != nil:
 			// The record was leased by Register, or was in a heap twice. With its order key, the lease puts it back
 			// into a heap if it fails.
-			if h.orderKey == unknownKey {
-				h.orderKey = w.orderKey
-			}
+			t.setKey(w.Record, w.orderKey)
 		case due.After(t.now): // A later settlement has delayed the record again.
 			later = append(later, waitingRecord{w.Record, due, w.orderKey})
 			t.recheckBy(due)
@@ -266,6 +264,7 @@ func (t *takeCall) takeNew(p *partition) {
 		}
 	}
 
+	hiddenFrom := t.hiddenFrom(p.merged)
 	for t.wantsNew(p.rank) {
 		switch u := firstOf(list); {
 		case u == nil:
@@ -273,6 +272,8 @@ func (t *takeCall) takeNew(p *partition) {
 		case u.needsScan():
 			p.moveTo(nil)
 			u.moveTo(&t.unscanned)
+		case len(u.scanned) > 0 && u.scanned[0].Sequence >= hiddenFrom:
+			p.moveTo(nil) // The end of the transaction wakes its partition.
 		case t.isFull(u.partition), t.mustNotBegin(u):
 			p.moveTo(nil)
 			u.moveTo(&t.full)
@@ -285,6 +286,22 @@ func (t *takeCall) takeNew(p *partition) {
 		}
 		return
 	}
+}
+
+// hiddenFrom returns the sequence from which the records of partitions that are read together must wait, because an
+// open transaction may hide an earlier record with their key.
+func (t *Table) hiddenFrom(merged []*partition) int64 {
+	lowest := int64(math.MaxInt64)
+	if len(merged) == 1 || t.HiddenFrom == nil {
+		return lowest
+	}
+
+	for _, p := range merged {
+		if sequence, ok := t.HiddenFrom(p.id); ok {
+			lowest = min(lowest, sequence)
+		}
+	}
+	return lowest
 }
 
 func (u *unread) needsScan() bool {
@@ -322,6 +339,9 @@ func (t *takeCall) takeNext(u *unread) {
 	if orderKey == Skipped || u.cursor.Settled(r.Offset) {
 		return
 	}
+	if len(t.unknownKeys) > 0 && u.cursor.IsReplay(r.Offset) && t.deferReplay(u.partition, r.Offset, orderKey) {
+		return
+	}
 	if blocked := t.enqueue(u.partition, r.Offset, orderKey); blocked {
 		return
 	}
@@ -330,7 +350,7 @@ func (t *takeCall) takeNext(u *unread) {
 	// or its retry delay may not be over.
 	switch attempts, h := u.cursor.Attempt(r.Offset), t.heldAt(r); {
 	case h != nil:
-		h.orderKey = orderKey
+		t.setKey(r, orderKey)
 	case attempts.Count > 0 && t.dueOf(&attempts).After(t.now):
 		heap.Push(&t.retryQueueOf(r, attempts.Count).retries, waitingRecord{r, t.dueOf(&attempts), orderKey})
 	default:
