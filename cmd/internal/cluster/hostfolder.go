@@ -180,7 +180,8 @@ type hostFolder struct {
 	shared   sharedSettings
 }
 
-// write fills dir with the host's certificate, its configuration, the policy and, for a voter, the issuing key.
+// write fills dir with the host's certificate, its configuration and, for a voter, the issuing key. Only a founder gets
+// the first policy: a node that keeps its data would take that file for an edit, and apply it to the cluster.
 func (h *hostFolder) write(dir string, authority *ca.Authority) error {
 	tls := filepath.Join(dir, "tls")
 	err := h.writeCertificate(tls, authority, h.id, h.host)
@@ -196,7 +197,7 @@ func (h *hostFolder) write(dir string, authority *ca.Authority) error {
 	}
 
 	err = ca.WriteFile(filepath.Join(dir, "waxwing.yaml"), h.configuration(authority.TrustDomain), 0o644)
-	if err != nil {
+	if err != nil || !h.founder {
 		return err
 	}
 
@@ -225,7 +226,6 @@ tls:
   cert: %q
   key: %q
   ca: %q
-policy: {file: %q}
 `
 
 const voterIssuer = `issuer: # with this key the node enrolls services, and renews their certificates and its own
@@ -243,7 +243,10 @@ func (h *hostFolder) configuration(trustDomain string) []byte {
 	tls := path.Join(h.ConfigDir, "tls") + "/"
 	advertised := net.JoinHostPort(h.host, h.shared.clientPort())
 	text := fmt.Appendf(nil, nodeConfiguration, h.id, h.DataDir, trustDomain, advertised,
-		tls+h.id+".crt", tls+h.id+".key", tls+ca.RootsFile, path.Join(h.ConfigDir, "policy.yaml"))
+		tls+h.id+".crt", tls+h.id+".key", tls+ca.RootsFile)
+	if h.founder {
+		text = fmt.Appendf(text, "policy: {file: %q}\n", path.Join(h.ConfigDir, "policy.yaml"))
+	}
 
 	if h.standby {
 		text = append(text, standbyIssuer...)
