@@ -81,5 +81,5 @@ func checkRedundancy(info *admin.ClusterInfo) error {
 // canCommit reports whether a majority with this voter takes writes without delay.
 func canCommit(m *admin.MemberInfo, leader string) bool {
 	follows := m.Error == "" && leader != "" && m.Leader == leader && milliseconds(m.ContactMs) <= behindMax
-	return follows && m.NotReady == "" && m.ToFetch == 0 && m.DiskFree >= m.DiskGuard
+	return follows && m.NotReady == "" && m.Stuck == "" && m.ToFetch == 0 && m.DiskFree >= m.DiskGuard
 }

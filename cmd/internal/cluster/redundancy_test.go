@@ -37,6 +37,7 @@ func TestOKToStop(t *testing.T) {
 		"one of five down": {5, func(m *node) { m.Error = "no answer" }, false, true},
 		"another leader":   {3, func(m *node) { m.Leader = "node-3" }, false, false},
 		"full disk":        {3, func(m *node) { m.DiskGuard = m.DiskFree + 1 }, false, false},
+		"stuck":            {3, func(m *node) { m.Stuck = "it still needs the encryption key" }, false, false},
 		"edited policy":    {3, func(m *node) { m.PolicyWarning = "policy.file was edited" }, false, true},
 		"wrong clock":      {3, func(m *node) { m.AheadMs = 60_000 }, false, true},
 		"standby down":     {4, func(m *node) { m.Voter, m.Error = false, "no answer" }, false, true},

@@ -54,7 +54,8 @@ The exit code is 7 if the connected node knows of no leader; the table is still 
 
 --ok-to-stop reports only whether it is safe to stop a node now. The exit code is 1 unless the
 cluster could lose any one voter and continue immediately, which requires at least three voters. A
-voter counts if it is ready, has free disk space, and catches up with the leader within 2 s.`,
+voter counts if it is ready, has free disk space, intact data and the keys for a restart, and
+catches up with the leader within 2 s.`,
 		Args: cli.Args(cobra.NoArgs),
 		RunE: func(c *cobra.Command, _ []string) error {
 			var problems []string
