@@ -10,10 +10,10 @@ import (
 	"github.com/waxwing-mq/waxwing/protocol"
 )
 
-// LeaderArchive returns the status of the archive that the leader writes, or nil if it writes none. keep is how far
-// back a restore can go. It is 0 if this node cannot tell, because the leader has other settings. Unlike Members, it
-// does not wait for followers that are down.
-func (r *Replica) LeaderArchive(ctx context.Context) (_ *protocol.ArchiveStatus, keep time.Duration, _ error) {
+// LeaderArchive returns the leader's figures, whose Archive is nil if it writes none. keep is how far back a restore
+// can go. It is 0 if this node cannot tell, because the leader has other settings. Unlike Members, it does not wait for
+// followers that are down.
+func (r *Replica) LeaderArchive(ctx context.Context) (_ *protocol.NodeFigures, keep time.Duration, _ error) {
 	var figures protocol.NodeFigures
 
 	leader := r.node.Leader().Get()
@@ -36,7 +36,7 @@ func (r *Replica) LeaderArchive(ctx context.Context) (_ *protocol.ArchiveStatus,
 		keep = r.options.Archive.Keep
 	}
 
-	return figures.Archive, keep, nil
+	return &figures, keep, nil
 }
 
 // ArchiveNeedsPause reports whether the archive works, but is so far behind that many more writes would give it a gap.
@@ -52,6 +52,6 @@ func (r *Replica) ArchiveNeedsPause(ctx context.Context) bool {
 	}
 
 	// What a follower knows of the archive is seconds old.
-	status, _, err := r.LeaderArchive(ctx)
-	return err == nil && status != nil && status.Error == "" && status.Uploaded < atRisk
+	leader, _, err := r.LeaderArchive(ctx)
+	return err == nil && leader.Archive != nil && leader.Archive.Error == "" && leader.Archive.Uploaded < atRisk
 }

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -194,6 +195,21 @@ func TestADeadRecordIsListedWhileItsObjectIsMissing(t *testing.T) {
 		}
 		if replayable != 30 {
 			s.t.Errorf("%d of 30 dead records are listed", replayable)
+		}
+	})
+}
+
+func TestPreviewPromisesNoRestoreWhileAnObjectIsMissing(t *testing.T) {
+	withSite(t, brokertest.Options{}, 1, func(s *tierSite) {
+		files := s.offloadInTens("events", 2)
+		s.must(os.Remove(files[0]))
+		s.join("workers", client.GroupSpec{Topics: []string{"events"}})
+		s.wantLosses("0-9")
+
+		loss, err := s.native.Topics().PreviewDelete(s.t.Context(), "events")
+		s.must(err)
+		if lines := fmt.Sprint(loss.Lines); !strings.Contains(lines, "tiered storage reports an error") {
+			s.t.Errorf("the preview says %s", lines)
 		}
 	})
 }

@@ -336,6 +336,14 @@ func (p *preview) openDeadLetters(g *groupstate.Group) (count uint64) {
 	return count
 }
 
+// hasTieredRecords reports whether a restore of the topic would need objects of the tier.
+func (p *preview) hasTieredRecords() bool {
+	return slices.ContainsFunc(p.topic.Partitions, func(id topic.PartitionID) bool {
+		part, _ := p.view.Partition(id)
+		return part.Tier != nil
+	})
+}
+
 // archiveLine says whether the archive could bring the records back. The bucket's URL and its errors are left out,
 // because the caller may lack the right observe.
 func (p *preview) archiveLine() string {
@@ -343,12 +351,16 @@ func (p *preview) archiveLine() string {
 		return "Do not count on the archive to bring them back: " + reason + ". See: waxwing cluster status"
 	}
 
-	status, keep, err := p.caller.Node.Replica.LeaderArchive(p.caller.Context())
-	switch {
-	case err != nil:
+	leader, keep, err := p.caller.Node.Replica.LeaderArchive(p.caller.Context())
+	if err != nil {
 		return doubt("the leader did not report its state")
+	}
+
+	switch status, tier := leader.Archive, leader.Tier; {
 	case status == nil:
 		return "The cluster writes no archive. Only a snapshot that you have saved could bring them back."
+	case tier != nil && (tier.Error != "" || len(tier.Losses) > 0) && p.hasTieredRecords():
+		return doubt("tiered storage reports an error")
 	case status.Restorable == 0 || status.GapOpen():
 		return doubt("it has no base for the latest records yet")
 	case status.Error != "":
