@@ -109,3 +109,24 @@ func TestWarningOfManageWithGroups(t *testing.T) {
 		}
 	}
 }
+
+// Windows PowerShell 5 saves the output of a command as UTF-16.
+func TestPolicyInUTF16IsReadBack(t *testing.T) {
+	suite.Need(t, suite.Check)
+	t.Parallel()
+
+	const asAdmin = " --cert admin.crt --key admin.key --ca root.crt"
+	const text = "bindings: [{identity: cn:admin, allow: [{verbs: [admin, observe]}]}]\n"
+	w := withCompanyCA(t, "n1", "")
+	w.write("waxwing.yaml", `{node: {id: n1, data_dir: node}, trust_domain: example.com, policy: {file: policy.yaml},
+  tls: {cert: n1.crt, key: n1.key, ca: root.crt},
+  identity: {rules: [{from: dns, match: "*.brokers.example.com", node: "*"}, {from: cn, match: "*"}]}}`)
+	w.write("utf8.yaml", text)
+	w.write("manifest.yaml", "policy: {file: policy.yaml}")
+	w.step("iconv -f UTF-8 -t UTF-16 utf8.yaml >policy.yaml")
+	w.serve()
+
+	w.step("waxwing policy show" + asAdmin + " | cmp - utf8.yaml")
+	w.step("waxwing policy diff -f policy.yaml" + asAdmin)
+	w.step("waxwing apply --dry-run -f manifest.yaml" + asAdmin)
+}

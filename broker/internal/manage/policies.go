@@ -18,7 +18,7 @@ import (
 func GetPolicy(c *session.Caller, _ *protocol.PolicyGet) (protocol.Message, *apierror.Error) {
 	d := c.Node.Replica.View().Policy()
 	return &protocol.Policy{Version: d.Version, ChangedBy: d.By, Changed: codec.TimeOf(d.AtMs),
-		Document: string(d.Document)}, nil
+		Document: string(policy.Text(d.Document))}, nil
 }
 
 // ApplyPolicy replaces the policy. It compiles the document and runs its tests first, so an invalid one is never
@@ -39,7 +39,7 @@ func ApplyPolicy(c *session.Caller, auth cluster.AuthVersion,
 	c.Node.Logger.Info("policy applied", "version", r.PolicyVersion, "by", c.Peer.Principal, "forced", m.Force)
 	c.Node.Authority.Sync()
 	return &protocol.Policy{Applied: index, Version: r.PolicyVersion, ChangedBy: string(c.Peer.Principal),
-		Document: string(m.Document)}, nil
+		Document: string(policy.Text(m.Document))}, nil
 }
 
 // checkPolicyChange fails if a document is invalid, does not suit the cluster, or would lock the caller out.

@@ -334,6 +334,7 @@ func (m *manifest) readPolicy(key, n *yaml.Node) {
 			m.policyFile = filepath.Join(filepath.Dir(m.file), m.policyFile)
 		}
 		if m.document, err = cli.ReadBounded(m.policyFile, policy.DocumentBytesMax); err == nil {
+			m.document = policy.Text(m.document)
 			m.policy, err = policycmd.Compile(m.policyFile, m.document)
 		}
 	default:

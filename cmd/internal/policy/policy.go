@@ -29,13 +29,14 @@ const documentBytesRead = 2 * policy.DocumentBytesMax
 // readDocument reads a policy document; "-" is standard input.
 func readDocument(a *cli.App, name string) ([]byte, error) {
 	if name == "-" {
-		return io.ReadAll(io.LimitReader(a.InterruptibleStdin(), documentBytesRead))
+		doc, err := io.ReadAll(io.LimitReader(a.InterruptibleStdin(), documentBytesRead))
+		return policy.Text(doc), err
 	}
 	doc, err := cli.ReadBounded(name, documentBytesRead)
 	if err != nil {
 		return nil, cli.UsageError("policy: %w", err)
 	}
-	return doc, nil
+	return policy.Text(doc), nil
 }
 
 // ReadChecked reads a policy document, compiles it and runs its tests. It prints the warnings of the policy.
