@@ -39,9 +39,10 @@ type hedger struct {
 
 // warming says when the last spare link to a node was warmed, and which one is next.
 type warming struct {
-	at   time.Time
-	next int
-	open int // consecutive successes, up to spareLinks
+	address raft.ServerAddress
+	at      time.Time
+	next    int
+	open    int // consecutive successes, up to spareLinks
 }
 
 // send sends a heartbeat, and returns the first response to it or to a copy. Only the original can make it fail.
@@ -87,6 +88,15 @@ func (h *hedger) warm(id raft.ServerID, to raft.ServerAddress, request raft.Appe
 	defer h.mu.Unlock()
 
 	w := h.warmed[id]
+	if w.address != "" && w.address != to {
+		// The node was replaced or has moved. The pools would keep its old links, and can only be emptied as a whole.
+		for _, spare := range h.spares {
+			spare.CloseStreams()
+		}
+		clear(h.warmed)
+		w = warming{}
+	}
+
 	interval := warmInterval
 	if w.open == spareLinks {
 		interval = keepWarmInterval
@@ -94,7 +104,7 @@ func (h *hedger) warm(id raft.ServerID, to raft.ServerAddress, request raft.Appe
 	if time.Since(w.at) < interval {
 		return
 	}
-	h.warmed[id] = warming{at: time.Now(), next: (w.next + 1) % spareLinks, open: w.open}
+	h.warmed[id] = warming{address: to, at: time.Now(), next: (w.next + 1) % spareLinks, open: w.open}
 
 	go func() {
 		// A link that has failed is opened again at its next turn.
