@@ -20,7 +20,7 @@ from waxwing_mq._worker import reason_of
 tenant: contextvars.ContextVar[object] = contextvars.ContextVar("tenant")
 
 
-@pytest.mark.parametrize("kind", ["blocking", "async", "lambda"])
+@pytest.mark.parametrize("kind", ["blocking", "async", "lambda", "unawaited"])
 def test_each_job_and_request_starts_in_a_copy_of_the_workers_context(waxwing: Client, name: str, kind: str) -> None:
     fill(waxwing, name, 3)
     seen = []
@@ -34,7 +34,11 @@ def test_each_job_and_request_starts_in_a_copy_of_the_workers_context(waxwing: C
         await asyncio.sleep(0)
         assert tenant.get() is message
 
+    async def unawaited(message: object) -> object:
+        return suspending(message)
+
     handlers: dict[str, Any] = {"blocking": blocking, "async": suspending, "lambda": lambda job: suspending(job)}
+    handlers["unawaited"] = unawaited
 
     async def main() -> None:
         async with asyncio.TaskGroup() as tasks, AsyncClient() as client:

@@ -262,6 +262,10 @@ class Worker[Job: Message | Request](Stream):
             with self._span_of(job):
                 slot.awaitable = handler(job)
                 result = await slot.awaitable
+                # The handler may lack an await. Then the work is not done.
+                while result is not None and inspect.isawaitable(result):
+                    slot.awaitable = result
+                    result = await result
         except BaseException as error:
             loop_ends = self._stop_if_loop_ends(slot, job)
             self._fail(slot, job, error)
