@@ -121,7 +121,7 @@ export function failure(what: string, error: unknown, outcome?: Outcome): Waxwin
 /** Describes whatever was thrown, in valid UTF-8 of a size that every frame can carry. */
 export function textOf(error: unknown): string {
   const message = (error as Error | undefined)?.message;
-  const text = typeof message === "string" ? message : typeof error === "string" ? error : inspect(error);
+  const text = typeof message === "string" ? message || String(error) : typeof error === "string" ? error : inspect(error);
   return Buffer.from(text.slice(0, 1000)).toString();
 }
 
@@ -178,5 +178,5 @@ export class Reject extends Error {
 /** Returns a caller's number, or throws if it is not a whole number within the range. */
 export function checkInteger(name: string, value: number, min = 0, max = Number.MAX_SAFE_INTEGER): number {
   if (Number.isInteger(value) && value >= min && value <= max) return value;
-  throw new WaxwingError("invalid", `${name} is ${value}; it must be a whole number from ${min} to ${max}`);
+  throw new WaxwingError("invalid", `${name} is ${inspect(value)}; it must be a whole number from ${min} to ${max}`);
 }

@@ -1,6 +1,6 @@
 import { type DeadRecord, type DeadRecords, type ListDeadOptions, listDead, settleDead } from "./dead.js";
 import { checkDeclaredGroup, checkDeclaredTopic, type GroupKind } from "./declared.js";
-import type { WaxwingError } from "./errors.js";
+import { checkInteger, type WaxwingError } from "./errors.js";
 import { fill, type Keys, keysOf, manage, pages, snake } from "./keys.js";
 import type { Link } from "./link.js";
 import { type Bytes, bytesOf } from "./record.js";
@@ -132,6 +132,11 @@ function checkSettings(options: object, shape: object, ...others: string[]): voi
   const names = Object.keys(shape);
   const aliases = names.map(snake).filter((key) => !names.includes(key) && key in Object(options));
   checkOptions(options as Keys, [...names, ...aliases, ...others, ...callOptions]);
+
+  // The broker would only report a value of the wrong type, without its name.
+  for (const [name, value] of Object.entries(options)) {
+    if (names.includes(name) && Number.isNaN(value)) checkInteger(name, value);
+  }
 }
 
 /** Returns the keys of an alter. The broker checks a zero in `spec`, but applies it only if `reset` names it. */

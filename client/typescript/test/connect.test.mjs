@@ -318,6 +318,8 @@ test("wrong options and handlers are refused, and nothing is done", async (t) =>
     'option "start"': () => client.subscribe("wrong", { start: "earliest" }),
     '"latest", "earliest"': () => client.subscribe("wrong", { from: "beginning" }),
     'option "concurency"': () => client.consume("wrong", () => {}, { concurency: 8, ...stop }),
+    "concurrency is '8'": () => client.consume("wrong", () => {}, { concurrency: "8", ...stop }),
+    "maxDeliver is NaN": () => client.groups.create("nan", { topics: ["wrong"], maxDeliver: Number.NaN }),
     "not a generator": () => client.consume("wrong", async function* () {}, stop),
     "must be a function": () => client.respond("wrong", undefined),
     'option "timeoutMs"': () => client.request("wrong", "x", { timeoutMs: 1 }),
