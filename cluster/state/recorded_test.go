@@ -37,6 +37,10 @@ var recordedSums = map[string]string{
 	"v1-to-v3-counts.jsonl.zst":  "f96ce4fdc0bdb5745191b091818224b66fc47608cfd76c01ad3fde57dcca0492",
 	"v1-to-v3-default.jsonl.zst": "b6842d76d690b2f2a53af173d2abec116a57098cf5d5d33b26b0455c89351ad6",
 	"v1-to-v3-tiny.jsonl.zst":    "aa5bf7779e54737123c4ce8b4ef2600efb3a848a4ad9197084952c1c8f9a090a",
+	"v1-to-v4-bytes.jsonl.zst":   "fb3cc8a4cae4b557bd5bc70ed681fa351dcc33f02d40b0281a271caf4ec69eed",
+	"v1-to-v4-counts.jsonl.zst":  "0d75bb11c92cf36b3d446101c7c70321f2c6907e3ea17bfa7e10ba6a42ba261a",
+	"v1-to-v4-default.jsonl.zst": "358c5d93525b277fbe1f3ceea435cc6d6529ce30eef8385b2634cf2a624e3abd",
+	"v1-to-v4-tiny.jsonl.zst":    "cf546bb7913173ab70d0ebc9c51f2652d91e9a1a74f0eb56aeed6e94e78074e0",
 	"v2-bytes.jsonl.zst":         "824e8b0b7cc8d7203ebc438f992452ccd8c0ec1de674284bb89a9c85c564d9a0",
 	"v2-counts.jsonl.zst":        "fd64a3a9169a881e06659a86cc1549db1da3c0b5af09cc45af4e7c0a3e114907",
 	"v2-default.jsonl.zst":       "bfc9627ec962f1d3dbdd96876687c60487c19f022a05e879f4fa401c18f59566",
@@ -45,6 +49,10 @@ var recordedSums = map[string]string{
 	"v3-counts.jsonl.zst":        "81667f564b1e2a8c9b99a3b6ee4ea10c5e199899be1cd5a34ce692b3c1296129",
 	"v3-default.jsonl.zst":       "dd0b9a28ae7a203d5854a696e5fb94d12199d9142dadb20844cf6e9d07003384",
 	"v3-tiny.jsonl.zst":          "966ab9107daa3f0218e58b520946ac4cb34d65e718fcaec859451582709eb5ab",
+	"v4-bytes.jsonl.zst":         "4514b82470eae3005c957ff4ed48a66c0604ea882843e5bd557fae9fc0275ce7",
+	"v4-counts.jsonl.zst":        "fd130b66b75780817b7a4e9b8207134aa8b1f8eaac0f3299b8c84f1db8050fc3",
+	"v4-default.jsonl.zst":       "1c497e8697d2db253d7438b059758f914528f3af0a4b63e88b9cc14ab2ed2aa9",
+	"v4-tiny.jsonl.zst":          "d6e55c8c59370238c46be1527b9d0dba4c7ec2decb8c963de41112cb8da22285",
 }
 
 // recordedLog is the content of one file.
