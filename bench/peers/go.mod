@@ -11,7 +11,7 @@ require (
 	github.com/synadia-io/orbit.go/jetstreamext v0.3.2
 	github.com/twmb/franz-go v1.22.5
 	github.com/twmb/franz-go/pkg/kadm v1.20.1
-	github.com/waxwing-mq/waxwing v0.4.0-alpha.1
+	github.com/waxwing-mq/waxwing v0.4.0
 )
 
 require (

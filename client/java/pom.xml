@@ -13,7 +13,7 @@
   </modules>
 
   <properties>
-    <revision>0.4.0-alpha.1</revision>
+    <revision>0.4.0</revision>
     <maven.compiler.release>17</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>

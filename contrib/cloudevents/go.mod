@@ -7,7 +7,7 @@ replace github.com/waxwing-mq/waxwing => ../..
 require (
 	github.com/cloudevents/sdk-go/v2 v2.16.2
 	github.com/stretchr/testify v1.12.1
-	github.com/waxwing-mq/waxwing v0.4.0-alpha.1
+	github.com/waxwing-mq/waxwing v0.4.0
 )
 
 require (

@@ -5,7 +5,7 @@ go 1.27.2
 replace github.com/waxwing-mq/waxwing => ../..
 
 require (
-	github.com/waxwing-mq/waxwing v0.4.0-alpha.1
+	github.com/waxwing-mq/waxwing v0.4.0
 	gocloud.dev v0.51.0
 )
 

@@ -2,7 +2,7 @@
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.github.waxwing-mq</groupId>
   <artifactId>waxwing-kafka</artifactId>
-  <version>0.4.0-alpha.1</version>
+  <version>0.4.0</version>
   <description>Lets Kafka's Java client use renewed certificates without a restart.</description>
   <properties>
     <maven.compiler.release>11</maven.compiler.release>

@@ -6,7 +6,7 @@ replace github.com/waxwing-mq/waxwing => ../..
 
 require (
 	github.com/stretchr/testify v1.12.1
-	github.com/waxwing-mq/waxwing v0.4.0-alpha.1
+	github.com/waxwing-mq/waxwing v0.4.0
 	go.opentelemetry.io/otel v1.48.0
 	go.opentelemetry.io/otel/sdk v1.48.0
 	go.opentelemetry.io/otel/trace v1.48.0

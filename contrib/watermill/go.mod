@@ -7,7 +7,7 @@ replace github.com/waxwing-mq/waxwing => ../..
 require (
 	github.com/ThreeDotsLabs/watermill v1.5.3
 	github.com/stretchr/testify v1.12.1
-	github.com/waxwing-mq/waxwing v0.4.0-alpha.1
+	github.com/waxwing-mq/waxwing v0.4.0
 )
 
 require (

@@ -12,7 +12,7 @@
 
   <properties>
     <java.version>25</java.version>
-    <waxwing.version>0.4.0-alpha.1</waxwing.version>
+    <waxwing.version>0.4.0</waxwing.version>
   </properties>
 
   <dependencies>

@@ -4,7 +4,7 @@ go 1.27.2
 
 replace github.com/waxwing-mq/waxwing => ../..
 
-require github.com/waxwing-mq/waxwing v0.4.0-alpha.1
+require github.com/waxwing-mq/waxwing v0.4.0
 
 require (
 	github.com/dustin/go-humanize v1.1.0 // indirect

@@ -12,7 +12,7 @@ require (
 	github.com/hashicorp/raft-wal v0.4.1
 	github.com/minio/minio-go/v7 v7.4.1
 	github.com/twmb/franz-go/pkg/kmsg v1.15.3
-	github.com/waxwing-mq/waxwing v0.4.0-alpha.1
+	github.com/waxwing-mq/waxwing v0.4.0
 )
 
 require (

@@ -6,7 +6,7 @@ import (
 )
 
 // Release is the latest version in this source; `make version` sets it.
-const Release = "v0.4.0-alpha.1"
+const Release = "v0.4.0"
 
 // programVersion returns the version that the linker has set, or else the one that `go install` has fetched. A plain
 // build in a checkout returns Release.

@@ -3,6 +3,6 @@ name: waxwing
 description: A message broker in which the certificate is the account
 type: application
 # `make version` sets both versions.
-version: 0.4.0-alpha.1
-appVersion: 0.4.0-alpha.1
+version: 0.4.0
+appVersion: 0.4.0
 kubeVersion: ">=1.28.0-0"
