@@ -78,8 +78,6 @@ func (c twoClusters) startSecondUnderTheSameCA() {
 		echo "cluster: {bootstrap_expect: 3, join: [node-104@n4.example.org:7421, node-105@n5.example.org:7421," \
 			"node-106@n6.example.org:7421]}" | tee -a cluster/logs/hosts/*/waxwing.yaml
 		for host in $(ls cluster/logs/hosts); do
-			cp cluster/admin/policy.yaml cluster/logs/hosts/$host
-			echo 'policy: {file: /etc/waxwing/policy.yaml}' >>cluster/logs/hosts/$host/waxwing.yaml
 			scp -r cluster/logs/hosts/$host/* root@$host:/etc/waxwing
 			ssh root@$host 'chown -R waxwing: /etc/waxwing/tls && systemctl enable --now waxwing'
 		done

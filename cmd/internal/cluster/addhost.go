@@ -39,7 +39,7 @@ func newClusterAddHost(a *cli.App) *cobra.Command {
 the initial hosts. Copy its contents to the host, start the node, and run the command shown in the
 output. For the full procedure, see docs/runbooks/nodes.md.
 
-The host gets no policy.file, because it takes the policy from the cluster or a backup.
+The files never change the policy of an existing cluster or data directory.
 
 Voters receive the issuing key; standbys do not. If the issuing CA does not yet permit HOST, the
 command adds it, which requires the root key. Other nodes and clients need no changes.

@@ -180,8 +180,19 @@ type hostFolder struct {
 	shared   sharedSettings
 }
 
-// write fills dir with the host's certificate, its configuration and, for a voter, the issuing key. Only a founder gets
-// the first policy: a node that keeps its data would take that file for an edit, and apply it to the cluster.
+// policyFile returns the name of the host's first policy, or "" if it joins a cluster that has one. A node that keeps
+// its data would take a new policy.yaml for an edit, and apply it to the cluster, so only a founder gets that name.
+func (h *hostFolder) policyFile() string {
+	switch {
+	case h.founder:
+		return "policy.yaml"
+	case len(h.join) < 2:
+		return "first-policy.yaml"
+	}
+	return ""
+}
+
+// write fills dir with the host's certificate, its configuration, its policy and, for a voter, the issuing key.
 func (h *hostFolder) write(dir string, authority *ca.Authority) error {
 	tls := filepath.Join(dir, "tls")
 	err := h.writeCertificate(tls, authority, h.id, h.host)
@@ -197,11 +208,11 @@ func (h *hostFolder) write(dir string, authority *ca.Authority) error {
 	}
 
 	err = ca.WriteFile(filepath.Join(dir, "waxwing.yaml"), h.configuration(authority.TrustDomain), 0o644)
-	if err != nil || !h.founder {
+	if err != nil || h.policyFile() == "" {
 		return err
 	}
 
-	return writePolicy(dir, authority.TrustDomain)
+	return writePolicy(filepath.Join(dir, h.policyFile()), authority.TrustDomain)
 }
 
 // writeIssuer writes the issuing key, with a new passphrase.
@@ -244,8 +255,12 @@ func (h *hostFolder) configuration(trustDomain string) []byte {
 	advertised := net.JoinHostPort(h.host, h.shared.clientPort())
 	text := fmt.Appendf(nil, nodeConfiguration, h.id, h.DataDir, trustDomain, advertised,
 		tls+h.id+".crt", tls+h.id+".key", tls+ca.RootsFile)
-	if h.founder {
-		text = fmt.Appendf(text, "policy: {file: %q}\n", path.Join(h.ConfigDir, "policy.yaml"))
+
+	switch file := h.policyFile(); {
+	case h.founder:
+		text = fmt.Appendf(text, "policy: {file: %q}\n", path.Join(h.ConfigDir, file))
+	case file != "":
+		text = fmt.Appendf(text, "policy: {file: %q, reload: false}\n", path.Join(h.ConfigDir, file))
 	}
 
 	if h.standby {

@@ -197,7 +197,7 @@ func (s *setup) write(dir string) error {
 		return err
 	}
 
-	err = writePolicy(admin, s.trustDomain)
+	err = writePolicy(filepath.Join(admin, "policy.yaml"), s.trustDomain)
 	if err != nil {
 		return err
 	}
@@ -237,8 +237,8 @@ bindings:
       - {verbs: [issue], identities: ["spiffe://%[1]s/client/*", "spiffe://%[1]s/broker/*"]}
 `
 
-func writePolicy(dir, trustDomain string) error {
-	return ca.WriteFile(filepath.Join(dir, "policy.yaml"), fmt.Appendf(nil, adminPolicy, trustDomain), 0o644)
+func writePolicy(file, trustDomain string) error {
+	return ca.WriteFile(file, fmt.Appendf(nil, adminPolicy, trustDomain), 0o644)
 }
 
 // print says what to do with each folder.
