@@ -230,15 +230,19 @@ func TestInterruptedHandlerDoesNotAcknowledge(t *testing.T) {
 				ctx, stop := context.WithCancel(t.Context())
 				defer stop()
 
-				go w.Consume(ctx, "billing", client.ConsumeOptions{Timeout: c.timeout},
-					func(ctx context.Context, _ *client.Delivery) error {
-						<-ctx.Done()
-						stop()
-						return nil
-					})
+				giveUp := func(ctx context.Context, _ *client.Delivery) error {
+					<-ctx.Done()
+					stop()
+					return nil
+				}
+
+				ended := make(chan error, 1)
+				go func() { ended <- w.Consume(ctx, "billing", client.ConsumeOptions{Timeout: c.timeout}, giveUp) }()
 				synctest.Wait()
 				c.interrupt(w, stop)
-				time.Sleep(time.Minute)
+				if err := <-ended; !errors.Is(err, context.Canceled) {
+					t.Errorf("Consume returned %v, want the error of its context", err)
+				}
 
 				q.start("b")
 				q.after(time.Minute, 1)

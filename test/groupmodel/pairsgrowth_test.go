@@ -33,12 +33,13 @@ func TestOrderByKeyHoldsWhenPartitionsGrowInATransaction(t *testing.T) {
 			}
 
 			bodies := make(chan string, 3)
-			go tr.admin.Consume(ctx, "ordered", client.ConsumeOptions{}, func(_ context.Context, d *client.Delivery) error {
+			note := func(_ context.Context, d *client.Delivery) error {
 				if string(d.Key) == "k0" {
 					bodies <- string(d.Body)
 				}
 				return nil
-			})
+			}
+			go func() { _ = tr.admin.Consume(ctx, "ordered", client.ConsumeOptions{}, note) }() // It ends with the test.
 
 			time.Sleep(10 * time.Second)
 			tr.mustKafka(producer.End(commit))

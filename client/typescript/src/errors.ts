@@ -121,7 +121,8 @@ export function failure(what: string, error: unknown, outcome?: Outcome): Waxwin
 /** Describes whatever was thrown, in valid UTF-8 of a size that every frame can carry. */
 export function textOf(error: unknown): string {
   const message = (error as Error | undefined)?.message;
-  const text = typeof message === "string" ? message || String(error) : typeof error === "string" ? error : inspect(error);
+  const text =
+    typeof message === "string" ? message || String(error) : typeof error === "string" ? error : inspect(error);
   return Buffer.from(text.slice(0, 1000)).toString();
 }
 

@@ -68,7 +68,7 @@ func TestSpareLinksToAReplacedNodeAreClosed(t *testing.T) {
 			h.spares[i] = newTransport(make(chan net.Conn))
 		}
 
-		heartbeat := raft.AppendEntriesRequest{Term: 1, RPCHeader: raft.RPCHeader{Addr: []byte("n1")}}
+		heartbeat := raft.AppendEntriesRequest{Term: 1, Addr: []byte("n1")}
 		for _, address := range []raft.ServerAddress{"n2/old@host:1", "n2/new@host:1"} {
 			for range spareLinks {
 				h.warm("n2", address, heartbeat)
