@@ -121,8 +121,9 @@ export function failure(what: string, error: unknown, outcome?: Outcome): Waxwin
 /** Describes whatever was thrown, in valid UTF-8 of a size that every frame can carry. */
 export function textOf(error: unknown): string {
   const message = (error as Error | undefined)?.message;
-  const text =
-    typeof message === "string" ? message || String(error) : typeof error === "string" ? error : inspect(error);
+  if (message === "") return Error.prototype.toString.call(error).slice(0, 1000); // as from an AggregateError
+
+  const text = typeof message === "string" ? message : typeof error === "string" ? error : inspect(error);
   return Buffer.from(text.slice(0, 1000)).toString();
 }
 
