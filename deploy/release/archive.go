@@ -39,7 +39,7 @@ func readTree(dir string) (files []file, err error) {
 	return files, err
 }
 
-// writeTree writes files below a folder, with the same mode under every umask.
+// writeTree writes files below a folder.
 func writeTree(dir string, files []file) error {
 	for _, f := range files {
 		name := filepath.Join(dir, f.name)
@@ -49,11 +49,6 @@ func writeTree(dir string, files []file) error {
 		}
 
 		err = os.WriteFile(name, f.data, 0o644)
-		if err != nil {
-			return err
-		}
-
-		err = os.Chmod(name, 0o644)
 		if err != nil {
 			return err
 		}

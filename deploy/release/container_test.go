@@ -13,7 +13,7 @@ import (
 // release.Dockerfile whole. Podman gets namespaces of its own, so it changes no firewall rule of this machine, and can
 // download nothing.
 func TestContainerPageInPodman(t *testing.T) {
-	need(t, "podman", "/usr/lib/podman/aardvark-dns", "debootstrap", "apt-get", "ip", "curl", "kcat")
+	need(t, "podman", "runc", "/usr/lib/podman/aardvark-dns", "debootstrap", "apt-get", "ip", "curl", "kcat")
 	if os.Geteuid() != 0 {
 		t.Skip("this needs root")
 	}
@@ -32,6 +32,9 @@ func TestContainerPageInPodman(t *testing.T) {
 		# Podman would keep the page's network in /etc, where a second run would find it.
 		export CONTAINERS_CONF=$PWD/containers.conf
 		printf '[network]\nnetwork_backend = "netavark"\nnetwork_config_dir = "/run/networks"\n' >$CONTAINERS_CONF
+
+		# crun refuses a host that has controllers in both versions of cgroups.
+		printf '[engine]\nruntime = "runc"\n' >>$CONTAINERS_CONF
 		` + importGoImage(t) + `
 		cd source
 		` + podmanCommands(t) + `

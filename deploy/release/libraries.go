@@ -43,10 +43,10 @@ func (r *release) writeLibrary(name string) error {
 		return err
 	}
 
-	// The fixed time, time zone and umask keep the files reproducible.
+	// The fixed time and time zone keep the files reproducible.
 	env := []string{"OUT=" + out, "VERSION=" + r.version, "TZ=UTC", fmt.Sprint("SOURCE_DATE_EPOCH=", r.time.Unix()),
 		"DIR=" + filepath.Join(r.work, library.dir)}
-	if _, err := output(env, "sh", "-ec", `umask 022; cd "$DIR"; `+library.script); err != nil {
+	if _, err := output(env, "sh", "-ec", `cd "$DIR"; `+library.script); err != nil {
 		return fmt.Errorf("%w; install its tools, or leave out %s with LIBRARIES", err, name)
 	}
 	return nil

@@ -16,6 +16,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 )
 
@@ -26,6 +27,8 @@ func main() {
 	platforms := flag.String("platforms", "linux/amd64 linux/arm64 darwin/amd64 darwin/arm64", "OS/ARCH ...")
 	libraries := flag.String("libraries", "", "some of: python npm java kafka")
 	flag.Parse()
+
+	syscall.Umask(0o022) // Archives record the modes of files and folders.
 	err := os.Chdir(*root)
 
 	switch {

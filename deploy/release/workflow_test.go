@@ -147,7 +147,8 @@ func (c *container) use(s step) {
 		shell(c.t, "../..", fmt.Sprintf(`git clone -q %s "file://$PWD" %[2]s; chown -R 1001 %[2]s`, depth,
 			c.root+"/workspace"))
 	case "actions/setup-node":
-		c.install("nodejs=$(cat workspace/"+s.With["node-version-file"]+")", "node npm npx")
+		// conda-forge has only some releases of each major version.
+		c.install("nodejs=$(cut -d . -f 1 workspace/"+s.With["node-version-file"]+")", "node npm npx")
 	case "dtolnay/rust-toolchain":
 		c.install("rust="+version, "cargo rustc")
 	case "mamba-org/setup-micromamba":
