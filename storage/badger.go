@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
-	"syscall"
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/options"
@@ -85,8 +84,8 @@ type badgerLog struct {
 
 func (b badgerLog) Errorf(format string, args ...any) {
 	text := line(format, args)
-	if strings.Contains(text, ".mem: "+syscall.ELOOP.Error()) {
-		return // dropAndClose causes this error on purpose
+	if isBlockedMemtable(text) {
+		return // This error is caused on purpose.
 	}
 
 	b.log.Error("badger", "text", text,

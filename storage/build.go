@@ -36,6 +36,7 @@ type builder struct {
 	values    values           // the values of the current write; the next write reuses their memory
 	task      *background.Task // paces writing and sealing; nil = full speed
 
+	flushHasFailed  bool   // see secureLastTable
 	checkpointBytes int    // how much of the checkpoint is written
 	panicsBefore    uint64 // the value of guard.Recovered when the builder was created; see Log.seal
 }

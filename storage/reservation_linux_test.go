@@ -124,6 +124,60 @@ func TestFullDiskAtASealDoesNotKillTheProcess(t *testing.T) {
 	})
 }
 
+// TestLastBlockIsTakenWhileTheLastTableIsWritten: the disk is nearly full, and another process takes the rest after
+// every check has passed. The log goes on serving reads, and can be sealed or closed.
+func TestLastBlockIsTakenWhileTheLastTableIsWritten(t *testing.T) {
+	suite.Need(t, suite.Check)
+	for _, spaceReturns := range []bool{true, false} {
+		disk := smallDisk(t, "300m")
+		synctest.Test(t, func(t *testing.T) {
+			l, stop := started(t, storage.Options{Dir: filepath.Join(disk, "log"), SegmentBytes: 16 << 20, GuardBytes: 1,
+				TailBytes: 1})
+			defer stop()
+
+			want := bytes.Join(fill(t, l, 1, 30, 5000), nil)
+			wantRecords := func() {
+				t.Helper()
+				if got, err := readAll(l, 1, 0); err != nil || !bytes.Equal(got, want) {
+					t.Errorf("got %d bytes, %v; want %d", len(got), err, len(want))
+				}
+			}
+
+			synctest.Wait()
+			failpoint.Arm("seal.close", failpoint.Hang, 1)
+			failpoint.Arm("seal.table", failpoint.Hang, 1)
+			rotate(t, l, 1, 100)
+			synctest.Wait()
+
+			// The ballast then makes room for the table, until that is taken too.
+			if err := os.Mkdir(filepath.Join(disk, "other"), 0o700); err != nil {
+				t.Fatal(err)
+			}
+			give := takeAll(t, disk)
+			failpoint.Release()
+			synctest.Wait()
+			giveRest := takeAll(t, filepath.Join(disk, "other"))
+			failpoint.Disarm()
+
+			time.Sleep(10 * time.Second)
+			wantRecords()
+			if _, sealed := l.Head(); sealed {
+				t.Error("the segment is sealed on a full disk")
+			}
+			if !spaceReturns {
+				return
+			}
+
+			give()
+			giveRest()
+			if err := l.WaitSealed(t.Context(), 1); err != nil {
+				t.Fatal(err)
+			}
+			wantRecords()
+		})
+	}
+}
+
 // appendSmallValues appends 1.3 MB in values that Badger stores in its tables, and adds them to want.
 func appendSmallValues(t *testing.T, l *storage.Log, want map[topic.PartitionID][]byte) {
 	t.Helper()

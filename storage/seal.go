@@ -156,7 +156,7 @@ func (l *Log) closeBuilder(b *builder, retry retryFunc) error {
 		b.seg.blockReaders()
 
 		// Close writes the last table. Another process may have taken the space since the first check.
-		if err := failpoint.Step("seal.room", b.space.tryLastTable); err != nil {
+		if err := b.secureLastTable(); err != nil {
 			b.seg.admitReaders(b.db)
 			return err
 		}
@@ -170,18 +170,15 @@ func (l *Log) closeBuilder(b *builder, retry retryFunc) error {
 // dropAndClose closes a database without using disk space. If it is not sealed, its content is lost.
 //
 // Close would write the memtable to a new table. DropAll discards the memtable, but then creates the next one. Both
-// write through a mapping, which ends the process on a full disk. So a link to itself takes the name of the next
-// memtable: DropAll fails to open it, and leaves a database without a memtable.
+// write through a mapping, which ends the process on a full disk. So the next memtable is blocked: DropAll fails to
+// open it, and leaves a database without a memtable.
 func dropAndClose(db *badger.DB) error {
 	if db.Opts().ReadOnly {
 		return closeInTime(db.Close)
 	}
 
-	dir := db.Opts().Dir
-	next := memtableFile(newestMemtable(dir) + 1)
-	link := filepath.Join(dir, next)
-	_ = os.Symlink(next, link) // A link needs no block. Without it, DropAll still works unless the disk is full.
-	defer os.Remove(link)
+	unblock, _ := blockNextMemtable(db.Opts().Dir) // Without the block, DropAll still works unless the disk is full.
+	defer unblock()
 
 	return closeInTime(func() error {
 		_ = db.DropAll() // Close reports the errors of the disk.
