@@ -23,12 +23,12 @@ func TestKafkaProducerAtTheLimitIsToldToRetry(t *testing.T) {
 	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		n := brokertest.Start(t, brokertest.Options{Memory: true, AllPorts: true})
-		n.Dial(t, "publisher").Publish("t", 0, "first")
 		_, _, err := n.Replica.ProposeAndWait(t.Context(),
 			state.Encode(&memberstate.SetMemory{Node: "small", Bytes: 128 << 20}))
 		if err != nil {
 			t.Fatal(err)
 		}
+		n.Dial(t, "publisher").Publish("t", 0, "first") // The new limits apply from this entry on.
 
 		// produce sends one batch of each producer in a range, and returns the answer to the last.
 		produceOn := func(k *kafkatest.Client, first, last int64) kmsg.ProduceResponseTopicPartition {
@@ -83,12 +83,12 @@ func TestOldKafkaProducersKeepToTheHalfOfTheirIdentity(t *testing.T) {
 	suite.Need(t, suite.Check)
 	synctest.Test(t, func(t *testing.T) {
 		n := brokertest.Start(t, brokertest.Options{Memory: true, AllPorts: true})
-		n.Dial(t, "publisher").Publish("t", 0, "first")
 		_, _, err := n.Replica.ProposeAndWait(t.Context(),
 			state.Encode(&memberstate.SetMemory{Node: "small", Bytes: 128 << 20}))
 		if err != nil {
 			t.Fatal(err)
 		}
+		n.Dial(t, "publisher").Publish("t", 0, "first") // The new limits apply from this entry on.
 
 		// produce sends one batch of each producer in a range, and returns the answer to the last.
 		k := kafkatest.Dial(t, n, "publisher")
