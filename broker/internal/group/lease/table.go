@@ -344,6 +344,10 @@ func (t *Table) Transfer(from, to Member, r Record, attempt uint64, alone bool) 
 		return false
 	}
 
+	// The lease does not end, so the replays that wait for its key must go on waiting.
+	t.unknownKeys[r.Partition]++
+	defer t.forgetUnknownKey(r.Partition)
+
 	moved := *h
 	t.release(r, h)
 	moved.holder = t.holderOf(to)
