@@ -87,6 +87,9 @@ func (b badgerLog) Errorf(format string, args ...any) {
 	if isBlockedMemtable(text) {
 		return // This error is caused on purpose.
 	}
+	if strings.Contains(text, "while munmap") && strings.Contains(text, ".mem") {
+		return // After a failed flushMemtable, Badger lists the memtable twice, and deletes it twice.
+	}
 
 	b.log.Error("badger", "text", text,
 		"do", "if the storage engine repeats this, check the disk, and run: waxwing storage verify")

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"slices"
+	"strconv"
 	"strings"
 	"syscall"
+
+	"github.com/dgraph-io/badger/v4/table"
 
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 )
@@ -26,25 +28,35 @@ func (b *builder) secureLastTable() error {
 		return err
 	}
 
+	unblock, err := blockNextMemtable(b.seg.dir)
+	if isShortage(err) {
+		return err
+	} else if err != nil {
+		return nil //nolint:nilerr // The file system has no links, so the table is left to Close.
+	}
+
 	if err := failpoint.Before("seal.table"); err != nil {
+		unblock()
 		return err
 	}
-	err = closeInTime(b.flushMemtable)
-	b.flushHasFailed = err != nil
-	return err
+
+	return closeInTime(func() error {
+		defer unblock()
+		return b.flushMemtable()
+	})
 }
 
 // flushMemtable writes the memtable to a table in this goroutine, where a full disk can be caught. After a success,
 // the database has no memtable, and can only be closed.
 //
-// Only DropPrefix flushes in its caller's goroutine. It then opens the next memtable, and fails there, before it drops
-// anything. Should a release of Badger change that order, the read-back of the segment fails.
+// Only DropPrefix flushes in its caller's goroutine. It then opens the next memtable, which the caller must have
+// blocked, and fails there before it drops anything. Should a release of Badger change that order, the read-back of the
+// segment fails.
 func (b *builder) flushMemtable() error {
-	unblock, err := blockNextMemtable(b.seg.dir)
+	complete, err := newestFile(b.seg.dir, ".sst")
 	if err != nil {
-		return nil //nolint:nilerr // The file system has no links, so the table is left to Close.
+		return err
 	}
-	defer unblock()
 
 	hasReturned := false
 	err = catchDiskFull(func() error {
@@ -52,36 +64,49 @@ func (b *builder) flushMemtable() error {
 		hasReturned = true
 		return err
 	})
-
-	switch {
-	case !hasReturned:
-		return errors.Join(err, removeNewestTable(b.seg.dir))
-	case err == nil || isBlockedMemtable(err.Error()):
+	if err == nil || isBlockedMemtable(err.Error()) {
 		return nil
+	}
+
+	b.flushHasFailed = true
+	if !hasReturned {
+		err = errors.Join(err, removeTableAfter(b.seg.dir, complete))
 	}
 	return fmt.Errorf("write the last table: %w", err)
 }
 
-// removeNewestTable deletes a table that was not written to its end.
-func removeNewestTable(dir string) error {
-	entries, err := os.ReadDir(dir)
-	if err != nil {
+// removeTableAfter deletes the newest table, which was not written to its end, if its number is above complete.
+func removeTableAfter(dir string, complete int) error {
+	newest, err := newestFile(dir, ".sst")
+	if err != nil || newest <= complete {
 		return err
 	}
 
-	for _, e := range slices.Backward(entries) {
-		if strings.HasSuffix(e.Name(), ".sst") {
-			// Badger's mapping remains, and would keep the blocks of a file that is only deleted.
-			name := filepath.Join(dir, e.Name())
-			return errors.Join(os.Truncate(name, 0), os.Remove(name))
+	// Badger's mapping remains, and would keep the blocks of a file that is only deleted.
+	name := table.NewFilename(uint64(newest), dir)
+	return errors.Join(os.Truncate(name, 0), os.Remove(name))
+}
+
+// newestFile returns the highest number among Badger's files with a suffix, or 0.
+func newestFile(dir, suffix string) (newest int, _ error) {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if number, err := strconv.Atoi(strings.TrimSuffix(e.Name(), suffix)); err == nil {
+			newest = max(newest, number)
 		}
 	}
-	return nil
+	return newest, err
 }
 
 // blockNextMemtable makes Badger fail to open its next memtable. A link to itself takes that name, and needs no block.
-func blockNextMemtable(dir string) (unblock func(), err error) {
-	next := memtableFile(newestMemtable(dir) + 1)
+// unblock can be called after an error, too.
+func blockNextMemtable(dir string) (unblock func(), _ error) {
+	newest, err := newestFile(dir, ".mem")
+	if err != nil {
+		return func() {}, err
+	}
+
+	next := memtableFile(newest + 1)
 	link := filepath.Join(dir, next)
 	return func() { _ = os.Remove(link) }, os.Symlink(next, link)
 }

@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -157,7 +156,9 @@ func (l *Log) closeBuilder(b *builder, retry retryFunc) error {
 
 		// Close writes the last table. Another process may have taken the space since the first check.
 		if err := b.secureLastTable(); err != nil {
-			b.seg.admitReaders(b.db)
+			if !errors.Is(err, ErrStuck) { // A flush that is still running will take the memtable away.
+				b.seg.admitReaders(b.db)
+			}
 			return err
 		}
 
@@ -184,17 +185,6 @@ func dropAndClose(db *badger.DB) error {
 		_ = db.DropAll() // Close reports the errors of the disk.
 		return db.Close()
 	})
-}
-
-// newestMemtable returns the number of the newest memtable file in dir, or 0.
-func newestMemtable(dir string) (newest int) {
-	entries, _ := os.ReadDir(dir)
-	for _, e := range entries {
-		if number, err := strconv.Atoi(strings.TrimSuffix(e.Name(), ".mem")); err == nil {
-			newest = max(newest, number)
-		}
-	}
-	return newest
 }
 
 // closeInTime runs a function that closes a database, and returns ErrStuck if that takes too long.
