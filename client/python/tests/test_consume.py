@@ -209,6 +209,19 @@ def test_a_worker_without_a_connection_reports_the_lost_lease(waxwing: Client, p
         settled(waxwing, name)
 
 
+def test_a_handler_that_never_learns_of_the_lost_lease_acknowledges(waxwing: Client, name: str) -> None:
+    fill(waxwing, name, 1)
+    runs: list[Delivery] = []
+
+    def handle(record: Delivery) -> None:
+        runs.append(record)
+        record._lease_lost = True
+
+    background(lambda: waxwing.consume(name, handle))
+    settled(waxwing, name)
+    assert len(runs) == 1
+
+
 def test_a_worker_follows_a_reset_and_ends_with_its_group(waxwing: Client, waxwing_broker: Broker, name: str) -> None:
     fill(waxwing, name, 3)
     seen: list[str] = []

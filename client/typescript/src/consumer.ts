@@ -20,9 +20,9 @@ export interface ConsumeOptions {
 }
 
 /**
- * If it returns before the delivery's signal aborts, the record is acknowledged. If it throws, the record comes again;
- * see also Retry, Postpone and Reject. Each call starts with the values that AsyncLocalStorage had when `consume` was
- * called.
+ * If it returns, the record is acknowledged, unless it has taken the delivery's signal and that has aborted. If it
+ * throws, the record comes again; see also Retry, Postpone and Reject. Each call starts with the values that
+ * AsyncLocalStorage had when `consume` was called.
  */
 export type Handler = (delivery: Delivery) => unknown;
 
@@ -98,7 +98,8 @@ export class Worker extends Member<Delivery> {
     try {
       await result;
       // After an abort, the handler may have returned with its work undone.
-      this.finish(work, work.lease === "held" ? Op.ack : Op.release);
+      const isInterrupted = work.lease !== "held" && work.delivery.isWatched;
+      this.finish(work, isInterrupted ? Op.release : Op.ack);
     } catch (error) {
       this.#onThrown(work, error);
     }

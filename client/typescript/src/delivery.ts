@@ -10,6 +10,8 @@ export class Delivery extends Message {
   readonly postponed: number;
   /** @internal */
   readonly partitionId: number;
+  /** @internal The program has taken the signal, and so may stop early. */
+  isWatched = false;
   #controller: AbortController | undefined;
 
   /** @internal */
@@ -27,6 +29,7 @@ export class Delivery extends Message {
 
   /** Aborts when the work should end. Its reason has the code `lease_lost`, `handler_timeout` or `closed`. */
   get signal(): AbortSignal {
+    this.isWatched = true;
     this.#controller ??= new AbortController();
     return this.#controller.signal;
   }

@@ -78,6 +78,13 @@ test("jobs that are aborted while there is no majority keep their only attempt",
   const client = clientOf(t, broker, { servers });
   await fill(client, "t", range(4), { maxDeliver: 1 });
 
+  // A handler that never takes its signal does all its work, so its job must not come again.
+  await fill(client, "deaf", ["x"], { maxDeliver: 1 });
+  const outage = Promise.withResolvers();
+  let deafRuns = 0;
+  void client.consume("deaf", () => ++deafRuns && outage.promise);
+  await until("it runs", () => deafRuns === 1);
+
   const jobs = [];
   const handler = async (job) => {
     jobs.push(job);
@@ -100,6 +107,9 @@ test("jobs that are aborted while there is no majority keep their only attempt",
   }
 
   await settled(client, "t");
+  outage.resolve();
+  await settled(client, "deaf");
+  assert.equal(deafRuns, 1);
   assert.equal((await client.health({ timeout: 90_000 })).ok, true);
 
   const again = jobs.slice(4).map((job) => `${job.offset} ${job.attempt}`);

@@ -313,7 +313,7 @@ class Fetcher(Member):
 
         # The broker may accept a late ack, but not after a reset, or after the time limit has failed the job.
         is_late_ack = op == _ACK and job._generation == self._generation and monotonic() < job._expires
-        if is_held and op in (_NACK, _REJECT) and job.lease_lost:
+        if is_held and op in (_NACK, _REJECT) and job._lease_lost:
             # The interruption may be the cause, so no attempt is counted.
             self._settle_locked(_RELEASE, job)
             self._answer(settlement, _too_late(settlement))
@@ -363,7 +363,7 @@ class Fetcher(Member):
         with self.lock:
             self.queue.clear()
             for slot, job in self._running_locked():
-                if job.lease_lost or not cast(Job, job)._counts_at_close:
+                if job._lease_lost or not cast(Job, job)._counts_at_close:
                     self._free_locked(slot)
             self._drop_releases_locked()
             return [self.id, True, self._held_locked()]

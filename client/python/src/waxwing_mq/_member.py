@@ -140,7 +140,7 @@ class Member(Worker[Delivery]):
                     self._abandon_locked(slot, slot.job, "the group was reset")
 
     def interrupt_locked(self, slot: Slot[Delivery], job: Delivery) -> None:
-        job.lease_lost = True
+        job._lease_lost = True
         slot.interrupt()
 
     def _abandon_locked(self, slot: Slot[Delivery], job: Delivery, why: str) -> None:
@@ -240,7 +240,7 @@ class Member(Worker[Delivery]):
             for slot, job in self._running_locked():
                 if now - slot.since > limit:
                     self._time_out_locked(slot, job)
-                elif self._answer_by and now > self._answer_by and not job.lease_lost:
+                elif self._answer_by and now > self._answer_by and not job._lease_lost:
                     # The record stays held, because the broker may still keep it for this member.
                     self.interrupt_locked(slot, job)
             stuck = all(slot.job and now - slot.since > limit + _STUCK_SECONDS for slot in self.slots)
@@ -270,7 +270,8 @@ class Member(Worker[Delivery]):
         if isinstance(error, Postpone):
             op = _POSTPONE
             delay = error.delay
-        elif job.lease_lost:  # The interruption may be why the handler has failed, or has returned early.
+        elif job._is_interrupted or (error is not None and job._lease_lost):
+            # The interruption may be why the handler has returned or failed, so the attempt does not count.
             op = _RELEASE
             log.warning("%s: attempt %d of %r was interrupted", self.what, job.attempt, job, exc_info=error)
         elif error is not None:
@@ -282,11 +283,12 @@ class Member(Worker[Delivery]):
         with self.lock:
             slot.job = None
 
+            if not slot.abandoned or (op == _ACK and job not in self._forgotten):
+                # An abandoned record is still acknowledged after a success, because the broker may accept a late ack.
+                self._settle_locked(op, job, reason, delay)
             if slot.abandoned:
                 self._forgotten.discard(job)
                 self.engine.soon(self._raise_demand)
-            else:
-                self._settle_locked(op, job, reason, delay)
 
             # If the limit of frames is reached, the next answer sends the settlement.
             if not self._send_scheduled and len(self._in_flight) < _SETTLE_FRAMES_MAX:
@@ -401,7 +403,7 @@ class Member(Worker[Delivery]):
         """Reports the jobs that are still running after their interruption, so that they do not expire."""
         with self.lock:
             for slot, job in self._running_locked():
-                if job.lease_lost:
+                if job._lease_lost:
                     slot.abandoned = True
                     self._settle_locked(_RELEASE, job)
         self._send()

@@ -24,7 +24,7 @@ from ._pending import Watchdog
 from ._stream import Stream
 from ._termination import stopped_by_signals, wake_for_signals
 from .errors import ClosedError, Postpone, Reject, Retry
-from .records import Duration, Message, Request
+from .records import Delivery, Duration, Message, Request
 
 _NO_SPAN = nullcontext()
 
@@ -91,6 +91,8 @@ class Slot[Job: Message | Request]:
         if self.task and self.job is job and not self.cancelled:
             self.cancelled = True
             self.task.cancel()
+            if isinstance(job, Delivery):
+                job._is_interrupted = True
 
 
 class Worker[Job: Message | Request](Stream):

@@ -273,8 +273,17 @@ class Message(Content):
 class Delivery(Message):
     """A record that a member of a group holds."""
 
-    lease_lost = False
-    """Another member may get the record. An async handler is then canceled; a blocking one should look here."""
+    _lease_lost = False
+    _is_interrupted = False  # The handler has learned of the loss, so its return does not show that the work is done.
+
+    @property
+    def lease_lost(self) -> bool:
+        """Another member may get the record. An async handler is then canceled; a blocking one should look here.
+
+        Once a handler has seen True, returning no longer acknowledges the record.
+        """
+        self._is_interrupted = self._lease_lost
+        return self._is_interrupted
 
     @property
     def attempt(self) -> int:

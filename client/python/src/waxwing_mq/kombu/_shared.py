@@ -159,7 +159,7 @@ class SharedQueue(Member):
 
     def _may_be_lost(self, slot: Prefetched) -> bool:
         job = slot.job
-        return not self.accepted or not job or job in self._in_doubt or job.lease_lost
+        return not self.accepted or not job or job in self._in_doubt or job._lease_lost
 
     def detach(self) -> None:
         # Only a new delivery ends the doubt.
