@@ -18,14 +18,19 @@ import (
 // mapping and in a goroutine of Badger, where a full disk raises a signal that nobody can catch. That is left to Close
 // only if there is ample space. After an error, the database can still be read, and the call can be repeated.
 func (b *builder) secureLastTable() error {
-	if err := failpoint.Step("seal.room", b.space.tryLastTable); err != nil {
+	var notAmple error
+	err := failpoint.Step("seal.room", func() error {
+		err := b.space.tryLastTable()
+		notAmple = RoomFor(b.seg.dir, b.space.tablesRoom())
+		return err
+	})
+	if err != nil {
 		return err
 	}
 
 	// Badger cannot repeat a flush that has failed, except in Close.
-	err := RoomFor(b.seg.dir, b.space.tablesRoom())
-	if err == nil || b.flushHasFailed {
-		return err
+	if notAmple == nil || b.flushHasFailed {
+		return notAmple
 	}
 
 	unblock, err := blockNextMemtable(b.seg.dir)

@@ -11,7 +11,7 @@ var points = []string{
 	"fsm.apply",
 	"storage.empty", "segment.open", "storage.write", "segment.rotate", "segment.turn", // the active segment
 	"seal.checkpoint", "seal.close", "seal.room", "seal.sync", "seal.verify", "seal.summary", "seal.rename",
-	"seal.syncdir",
+	"seal.syncdir", "seal.table",
 	"manifest.write", "manifest.rename", "manifest.syncdir", "segment.unseal", "segment.delete", "file.sync",
 	"install.begin", "install.write", "install.sync", "install.seal", // a segment from another node
 	"segment.move", "raft.wipe", // putting it in place

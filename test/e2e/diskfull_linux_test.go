@@ -333,8 +333,8 @@ func (d *fullDisk) crash() {
 	d.untilTaken("keep")
 }
 
-// TestDiskThatFillsWhileATableIsWrittenLosesNothing: another process takes the last block after the node has checked
-// for space, and before Badger writes its table. That ends the node. It starts again on that disk, with all records.
+// TestDiskThatFillsWhileATableIsWrittenLosesNothing: another process takes all free space after the node has found
+// it ample, and before Badger writes its table. That ends the node. It starts again on that disk, with all records.
 //
 // Catalogue: D-07.
 func TestDiskThatFillsWhileATableIsWrittenLosesNothing(t *testing.T) {
