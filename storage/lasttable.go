@@ -69,7 +69,7 @@ func (b *builder) flushMemtable() error {
 		hasReturned = true
 		return err
 	})
-	if err == nil || isBlockedMemtable(err.Error()) {
+	if err == nil || isBlockedMemtable(err.Error()) { // Behind the block, nil means that the database has no keys.
 		return nil
 	}
 
