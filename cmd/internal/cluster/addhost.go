@@ -39,7 +39,8 @@ func newClusterAddHost(a *cli.App) *cobra.Command {
 the initial hosts. Copy its contents to the host, start the node, and run the command shown in the
 output. For the full procedure, see docs/runbooks/nodes.md.
 
-The files never change the policy of an existing cluster or data directory.
+The files never change the policy of an existing cluster or data directory, so a host that joins gets
+no policy.file. Change the policy with 'waxwing policy apply'.
 
 Voters receive the issuing key; standbys do not. If the issuing CA does not yet permit HOST, the
 command adds it, which requires the root key. Other nodes and clients need no changes.

@@ -33,7 +33,7 @@ var usage = map[string]string{
 	"max_message_bytes": "reject records and Kafka batches larger than this `size`",
 	"max_event_ahead":   "reject records whose event time is more than this `time` in the future",
 	"kafka_compression": "send records to Kafka clients in this `codec`: gzip, snappy, lz4 or zstd",
-	"kafka_configs":     "`text` with stored Kafka topic configs; only compression.type=uncompressed has an effect",
+	"kafka_configs":     "`text` with the Kafka configs and replica assignment that Kafka tools set and read back",
 }
 
 // NewCommand returns `waxwing topic`.
