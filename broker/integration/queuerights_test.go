@@ -265,6 +265,8 @@ func TestSubscriberCannotMoveWorkersFromTheFirstVersion(t *testing.T) {
 
 // addQueueAtFirstVersion stores queuePolicy, the queue, and a Kafka group each of the worker and the subscriber.
 func addQueueAtFirstVersion(t *testing.T, dir string) {
+	suite.StartsNode(t)
+
 	// Only a recovering replica stays at cluster version 1.
 	disk := storage.Options{GuardBytes: storage.GuardMin(storage.SegmentBytesDefault)}
 	store, err := cluster.OpenStore(t.Context(), disk, cluster.Options{Dir: dir, NodeID: "n1", Recovering: true})
