@@ -99,7 +99,8 @@ func TestGroupModel(t *testing.T) {
 		})
 	}
 
-	if acks == 0 || replays == 0 {
+	// Under -short, rapid takes a tenth of the steps, which may replay nothing.
+	if acks == 0 || (replays == 0 && !testing.Short()) {
 		t.Errorf("%d commands settled something, %d replayed something", acks, replays)
 	}
 }
@@ -210,14 +211,21 @@ func (g *naiveGroup) one(s groupstate.Settlement) {
 func (g *naiveGroup) replay(rt *rapid.T) {
 	c := groupstate.ReplayDead{Group: "g", ID: g.id}
 	count, again := uint64(0), 0
+	var parked []topic.Offset
 	for at := range g.next {
 		if g.record(at).again {
 			again++
+		}
+		if g.record(at).parked != nil {
+			parked = append(parked, at)
 		}
 	}
 
 	for range rapid.IntRange(1, 3).Draw(rt, "items") {
 		at := topic.Offset(rapid.Int64Range(0, int64(g.next)+1).Draw(rt, "offset"))
+		if len(parked) > 0 && rapid.Bool().Draw(rt, "is parked") { // Any other offset seldom replays something.
+			at = rapid.SampledFrom(parked).Draw(rt, "parked")
+		}
 		c.Items = append(c.Items, groupstate.ReplayItem{Record: topic.Position{Partition: g.part, Offset: at}})
 		if at >= g.low && at < g.next {
 			again++

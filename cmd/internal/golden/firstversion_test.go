@@ -19,6 +19,7 @@ import (
 // file.
 func withFirstCluster(t *testing.T, test func(t *testing.T, dir, file string)) {
 	suite.Need(t, suite.Check)
+	suite.StartsNode(t)
 	synctest.Test(t, func(t *testing.T) {
 		file := filepath.Join(golden.Set(t, format.First), "cluster.tar.gz")
 		dir := golden.Unpack(t, file)
