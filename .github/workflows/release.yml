@@ -46,7 +46,7 @@ jobs:
   publish:
     needs: [full, build]
     runs-on: ubuntu-24.04
-    timeout-minutes: 30
+    timeout-minutes: 60
     environment: ${{ github.event_name == 'push' && 'release' || 'dry-run' }}
     permissions:
       contents: write # the release and the tags of contrib
@@ -60,7 +60,7 @@ jobs:
         with:
           name: dist
           path: dist
-      - uses: sigstore/cosign-installer@7e8b541eb2e61bf99390e1afd4be13a184e9ebc5 # v3.10.1
+      - uses: sigstore/cosign-installer@881c63bd87e38389154debd8331404ce7ca8a3ab # v4.1.4
       - uses: actions/setup-node@249970729cb0ef3589644e2896645e5dc5ba9c38 # v6.5.0
         with:
           node-version-file: .node-version

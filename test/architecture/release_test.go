@@ -32,7 +32,8 @@ case $line in
   "gh release edit v1.2.3 --draft=false") grep -q true servers/draft; echo false >servers/draft ;;
   "npm view waxwing-mq versions"*) if [ -e servers/npm ]; then echo '["0.0.0", "1.2.3"]'; else echo '"0.0.0"'; fi ;;
   "npm view waxwing-mq@1.2.3"*) sha1sum <servers/npm | cut -c -40 ;;
-  "npm publish --tag latest "*) test ! -e servers/npm; cp "$4" servers/npm ;;
+  "npm publish --tag latest "*) test ! -e servers/npm; cp "$4" "${NPM_HOLDS:-servers/npm}" ;;
+  "sleep "*) if [ -e scanning ]; then mv scanning servers/npm; fi ;;
   "curl "*)
     if [ ! -e servers/wheel ]; then echo "${PYPI_STATUS:-404}"; exit; fi
     echo '{"files": [{"filename": "w.whl", "hashes": {"sha256": "'$(sha256sum <servers/wheel | cut -c -64)'"}}]}' >"$3"
@@ -75,7 +76,8 @@ func newRelease(t *testing.T) *release {
 		"GITHUB_REPOSITORY=owner/waxwing", "GITHUB_REF=refs/tags/v1.2.3", "GITHUB_ACTOR=owner", "GH_TOKEN=token")
 	r := &release{checkout: checkout{t: t, dir: dir, env: env}}
 
-	r.must(`chmod +x bin/stand-in; for name in cosign curl docker gh helm npm skopeo; do ln -s stand-in bin/$name; done
+	r.must(`chmod +x bin/stand-in
+		for name in cosign curl docker gh helm npm skopeo sleep; do ln -s stand-in bin/$name; done
 		git init; git add .; git -c user.name=t -c user.email=t@t commit --no-gpg-sign -nm first
 		git init --bare origin; git remote add origin "$PWD/origin"
 		mkdir dist servers; tar czf dist/waxwing-mq-1.2.3.tgz package
@@ -149,6 +151,19 @@ func TestReleaseGoesOnAfterAFailure(t *testing.T) {
 	const want = "SHA256SUMS chart draft image npm sign sign-blob wheel contrib/a/v1.2.3 contrib/b/v1.2.3 public"
 	if got := r.published(); got != want {
 		t.Errorf("the servers have %s, want %s", got, want)
+	}
+}
+
+func TestReleaseIsPublicOnlyOnceNpmServesIt(t *testing.T) {
+	r := newRelease(t)
+	out, err := r.shell("set -e; export NPM_HOLDS=blocked" + r.steps)
+	if err == nil || !strings.Contains(out, "does not serve it") || strings.Contains(r.published(), "public") {
+		t.Errorf("got the error %v and published %q, want no public release:\n%s", err, r.published(), out)
+	}
+
+	r.must("export NPM_HOLDS=scanning" + r.steps)
+	if got := r.published(); !strings.Contains(got, " npm ") || !strings.HasSuffix(got, "public") {
+		t.Errorf("after a scan, the servers have %s", got)
 	}
 }
 
