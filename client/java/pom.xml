@@ -5,6 +5,12 @@
   <version>${revision}</version>
   <packaging>pom</packaging>
   <url>https://github.com/waxwing-mq/waxwing</url>
+  <licenses>
+    <license>
+      <name>Apache-2.0</name>
+      <url>https://www.apache.org/licenses/LICENSE-2.0.txt</url>
+    </license>
+  </licenses>
 
   <modules>
     <module>client</module>

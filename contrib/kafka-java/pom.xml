@@ -4,6 +4,12 @@
   <artifactId>waxwing-kafka</artifactId>
   <version>0.4.0</version>
   <description>Lets Kafka's Java client use renewed certificates without a restart.</description>
+  <licenses>
+    <license>
+      <name>Apache-2.0</name>
+      <url>https://www.apache.org/licenses/LICENSE-2.0.txt</url>
+    </license>
+  </licenses>
   <properties>
     <maven.compiler.release>11</maven.compiler.release>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>

@@ -1,11 +1,15 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
 )
+
+// filesURL and a tag lead to the files of a release.
+const filesURL = "https://github.com/waxwing-mq/waxwing/blob/"
 
 // libraries are built with the tools of their language: script runs in a copy of dir, and writes to $OUT.
 var libraries = map[string]struct{ dir, script string }{
@@ -36,6 +40,13 @@ func (r *release) writeLibrary(name string) error {
 	files = append(files, file{name: library.dir + "/LICENSE", data: licence})
 	if err := cmp.Or(err, licenceErr, outErr); err != nil {
 		return err
+	}
+
+	// A package index shows the README on its own, where links into the repository would lead nowhere.
+	for i, f := range files {
+		if f.name == library.dir+"/README.md" {
+			files[i].data = bytes.ReplaceAll(f.data, []byte("](../../"), []byte("]("+filesURL+"v"+r.version+"/"))
+		}
 	}
 
 	err = writeTree(r.work, files)

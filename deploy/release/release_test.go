@@ -71,6 +71,7 @@ func TestReleaseIsReproducible(t *testing.T) {
 		{"tar", "mkdir i; tar xf *.oci.tar -C i; for b in i/blobs/*/*; do tar tf $b || true; done", "THIRD_PARTY_NOTICES"},
 		{"python3", `python3 -m venv v; v/bin/pip -q install *.whl; v/bin/python -c 'import waxwing_mq'
 			cat v/lib/*/site-packages/waxwing_mq-1.2.3.dist-info/licenses/LICENSE`, "Apache License"},
+		{"python3", "cat v/lib/*/site-packages/waxwing_mq-1.2.3.dist-info/METADATA", "/blob/v1.2.3/docs/guides/celery.md"},
 		{"npm", `npm install --prefix . ./waxwing-mq-1.2.3.tgz; node -e 'require("waxwing-mq")'
 			cat node_modules/waxwing-mq/LICENSE`, "Apache License"},
 		{"jar", "jar tf waxwing-client-1.2.3.jar", "META-INF/LICENSE"},
