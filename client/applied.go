@@ -14,7 +14,7 @@ func (c *Client) appliedIn(cluster string) *atomic.Uint64 {
 }
 
 // after returns the index that a read must include: everything acknowledged to any client or, for a local read,
-// everything this client has seen of the cluster that it is connected to.
+// the highest index that this client has seen of the cluster that it is connected to.
 func (c *Client) after(local bool) uint64 {
 	if !local {
 		return protocol.AfterLinearizable
@@ -51,6 +51,8 @@ func appliedOf(answer protocol.Message) uint64 {
 	case *protocol.GroupPlan:
 		return m.Applied
 	case *protocol.DeadRecords:
+		return m.Applied
+	case *protocol.RecordsChanged:
 		return m.Applied
 	case *protocol.Policy:
 		return m.Applied

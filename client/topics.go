@@ -37,9 +37,9 @@ type Topics struct {
 func (c *Client) Topics() *Topics { return &Topics{c: c} }
 
 // Local returns a Topics whose Get and List read the state of the connected node. That may lag behind the leader, but
-// includes everything this client has seen. By default they show all changes and records that were acknowledged to any
-// client before the call. That costs a round trip to the leader and from there to a majority; without a majority the
-// error is ErrNoQuorum.
+// includes this client's own changes and what Get has returned to it. By default they show all changes and records that
+// were acknowledged to any client before the call. That costs a round trip to the leader and from there to a majority;
+// without a majority the error is ErrNoQuorum.
 func (t *Topics) Local() *Topics {
 	return &Topics{c: t.c, local: true, incarnation: t.incarnation, confirm: t.confirm}
 }

@@ -3,6 +3,8 @@ package integration
 import (
 	"context"
 	"errors"
+	"net"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -76,6 +78,43 @@ func TestLocalReadsAreStaleForAtMost15Seconds(t *testing.T) {
 		info, err = topics.Local().Get(t.Context(), "orders")
 		if !errors.Is(err, client.ErrNoQuorum) {
 			t.Errorf("after 15 s: got %d records, %v; want no quorum", info.Records, err)
+		}
+	})
+}
+
+func TestLocalReadIsNotOlderThanAGetOnAnotherNode(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withCluster(t, func(t *testing.T, s *testCluster) {
+		leader, follower := s.Leader(), s.follower()
+		writer := s.dialOnly(leader)
+		publish(t, writer, "orders", client.Record{})
+		check(t, errOf(s.dialOnly(follower).Topics().Get(t.Context(), "orders")))
+
+		// The reader's next connection goes to the follower.
+		var conn atomic.Pointer[net.Conn]
+		reader := s.dial(leader, func(o *client.Options) {
+			o.Servers = []string{leader.Addr}
+			o.StayOnServer = true
+			o.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
+				if conn.Load() != nil {
+					address = follower.Addr
+				}
+				c, err := s.DialContext(ctx, network, address)
+				conn.Store(&c)
+				return c, err
+			}
+		})
+
+		reconnect := s.isolate(follower)
+		publish(t, writer, "orders", client.Record{})
+		check(t, errOf(reader.Topics().Get(t.Context(), "orders")))
+		check(t, (*conn.Load()).Close())
+		time.Sleep(time.Second)
+
+		time.AfterFunc(time.Second, reconnect)
+		info, err := reader.Topics().Local().Get(t.Context(), "orders")
+		if err != nil || info.Records != 2 {
+			t.Errorf("got %d records, %v; want both that the leader has shown", info.Records, err)
 		}
 	})
 }

@@ -50,7 +50,7 @@ func createAutomatically(c *session.Caller, auth cluster.AuthVersion,
 	if fail != nil {
 		return nil, fail
 	}
-	return topicAnswer(c, c.Node.Replica.View().Applied(), created, t), nil
+	return topicAnswer(c, 0, created, t), nil
 }
 
 // GetTopic returns one topic.
@@ -265,8 +265,9 @@ func trimOf(view *state.View, t *topicstate.Topic, list []protocol.PurgeBelow) (
 }
 
 func topicAnswer(c *session.Caller, index uint64, created bool, t *topicstate.Topic) *protocol.Topic {
-	answer := &protocol.Topic{Applied: index, Created: created, Info: topicInfo(c, t)}
+	answer := &protocol.Topic{Created: created, Info: topicInfo(c, t)}
 	describeQueue(c, &answer.Info)
+	answer.Applied = max(index, c.Node.Replica.View().Applied()) // Read last, so that it covers what the answer shows.
 
 	return answer
 }
