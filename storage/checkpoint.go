@@ -44,7 +44,7 @@ func (l *Log) Checkpoint() iter.Seq2[[]byte, error] {
 // If the checksum of all chunks is wrong, it yields an error after the last chunk. A chunk is valid until the next one.
 func (l *Log) checkpointOf(s *segment) iter.Seq2[[]byte, error] {
 	return func(yield func([]byte, error) bool) {
-		err := l.opens.separately(s.dir, s.summary.Load(), func(own *segment, db *badger.DB) error {
+		err := l.opens.separately(s, func(own *segment, db *badger.DB) error {
 			return own.readChunks(db, func(chunk []byte) bool { return yield(chunk, nil) })
 		})
 		if err != nil {

@@ -89,10 +89,17 @@ func (o *openSegments) fitting(inputs []*segment) int {
 }
 
 // separately opens the database of a sealed segment for one reader, and closes it after read.
-func (o *openSegments) separately(dir string, summary *Summary, read func(*segment, *badger.DB) error) error {
-	s := newSealed(dir, summary)
+func (o *openSegments) separately(shared *segment, read func(*segment, *badger.DB) error) error {
+	summary := shared.summary.Load()
+	s := newSealed(shared.dir, summary)
 	o.makeReadable(s, summary)
+
+	// Badger logs an error and leaks goroutines if its files vanish while it opens them. Later, that does no harm.
+	if err := shared.keepFiles(); err != nil {
+		return err
+	}
 	db, err := s.acquire()
+	shared.release()
 	if err != nil {
 		return err
 	}

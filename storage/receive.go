@@ -281,7 +281,7 @@ func (r *Receiver) Close() error { return r.endFile() }
 func (r *Receiver) Finish(ctx context.Context) error {
 	err := failpoint.Step("install.sync", r.sync)
 	if err == nil {
-		err = r.log.verifyFolder(ctx, r.dir, r.summary,
+		err = r.log.verifyFolder(ctx, newSealed(r.dir, r.summary),
 			func(n int) error { return r.limit.WaitN(ctx, min(n, receiveBurst)) }, nil)
 	}
 	if err == nil {

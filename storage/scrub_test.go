@@ -5,12 +5,14 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,6 +20,7 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/format"
 	"github.com/waxwing-mq/waxwing/protocol/topic"
 	"github.com/waxwing-mq/waxwing/storage"
+	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
 
@@ -487,4 +490,39 @@ func TestFindingsFile(t *testing.T) {
 		l.Scrubber.CheckSegments() != nil {
 		t.Errorf("%v, %v", err, l.Scrubber.CheckSegments())
 	}
+}
+
+func TestSegmentIsDeletedWhileTheScrubOpensIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isScrubbing atomic.Bool
+		pause := func(_ []string, a slog.Attr) slog.Attr {
+			if strings.Contains(a.Value.String(), "tables opened") && isScrubbing.Swap(false) {
+				time.Sleep(time.Minute) // Badger has yet to open the value log.
+			}
+			return a
+		}
+
+		// Any error in the log fails the test.
+		logs := slog.NewTextHandler(logtest.Writer(t, io.Discard),
+			&slog.HandlerOptions{Level: slog.LevelDebug, ReplaceAttr: pause})
+		dir := t.TempDir()
+		l := open(t, storage.Options{Dir: dir, TailBytes: 1, Logger: slog.New(logs)})
+		segmentsOf(t, l, 3, 10, 100, 1)
+
+		isScrubbing.Store(true)
+		var scrub sync.WaitGroup
+		scrub.Go(func() {
+			if _, err := l.Scrubber.VerifySegment(t.Context(), first, 0); !errors.Is(err, storage.ErrNoSegment) {
+				t.Errorf("got %v, want no such segment", err)
+			}
+		})
+		synctest.Wait()
+
+		l.Trim(1, 20)
+		compact(t, l)
+		scrub.Wait()
+		if got := folders(t, dir); got != "2-2 3-3 4-4" {
+			t.Errorf("the folders are %s", got)
+		}
+	})
 }

@@ -152,7 +152,23 @@ func (s *segment) addUser() (_ *badger.DB, opened bool, _ error) {
 	return s.db, opened, nil
 }
 
-// release ends a read that began with acquire.
+// keepFiles counts a user that does not need the database, so that the segment is not deleted until release.
+func (s *segment) keepFiles() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	for s.blocked {
+		s.free.Wait()
+	}
+
+	if s.gone {
+		return errGone
+	}
+	s.users++
+	return nil
+}
+
+// release ends a use that began with acquire or keepFiles.
 func (s *segment) release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -243,13 +243,13 @@ func (sc *Scrubber) verifyOnce(ctx context.Context, s *segment, pace pacer, task
 	s.closeIdle()
 	forget(s.dir, summary)
 	defer forget(s.dir, summary)
-	return sc.log.verifyFolder(ctx, s.dir, summary, pace, task)
+	return sc.log.verifyFolder(ctx, s, pace, task)
 }
 
-// verifyFolder compares the database in a folder with a summary.
-func (l *Log) verifyFolder(ctx context.Context, dir string, summary *Summary, pace pacer, task *background.Task) error {
-	return l.opens.separately(dir, summary, func(s *segment, db *badger.DB) error {
-		return verify(ctx, s, summary, db, s.markCorrupt, pace, task)
+// verifyFolder compares the database in a sealed segment's folder with its summary.
+func (l *Log) verifyFolder(ctx context.Context, s *segment, pace pacer, task *background.Task) error {
+	return l.opens.separately(s, func(own *segment, db *badger.DB) error {
+		return verify(ctx, own, own.summary.Load(), db, own.markCorrupt, pace, task)
 	})
 }
 
