@@ -1,6 +1,7 @@
 package segmentsync
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -40,6 +41,9 @@ var (
 	errDamaged = errors.New("a segment chunk was corrupted in transit")
 	errMissing = errors.New("the other node cannot provide the file")
 )
+
+// errRewritten says that a node has replaced the files of a segment, as it does after a change of its encryption key.
+var errRewritten = errors.New("the other node has rewritten the segment during the transfer")
 
 // ask requests a window of parts, beginning at from. size is the size of the file; with 0, only one part is requested.
 // Answers to earlier requests are discarded first.
@@ -169,13 +173,24 @@ func (c *client) fetch(ctx context.Context, r *storage.Receiver, want storage.Li
 		return err
 	}
 
+	err = c.copyFiles(ctx, r, want.Name())
+	if errors.Is(err, storage.ErrWrongSegment) {
+		if now, readErr := c.sealedFile(want.Name()); readErr == nil && !bytes.Equal(now, text) {
+			return errRewritten
+		}
+	}
+	return err
+}
+
+// copyFiles copies what the receiver still lacks, and then verifies the segment.
+func (c *client) copyFiles(ctx context.Context, r *storage.Receiver, segment string) error {
 	for {
 		name, offset, size, more := r.Next()
 		if !more {
 			return r.Finish(ctx)
 		}
 
-		m, err := c.readPart(want.Name(), name, offset, size)
+		m, err := c.readPart(segment, name, offset, size)
 		if err != nil {
 			return err
 		}
