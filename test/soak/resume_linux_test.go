@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 )
 
-// pastFile is in the directory of a soak that has passed, and that another one can continue.
+// pastFile is in the directory of a soak that has reached its end, and that another one can continue.
 const pastFile = "past.gob"
 
 // past is what the earlier soaks on the same data directories have seen.

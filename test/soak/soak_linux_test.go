@@ -82,9 +82,7 @@ func soak(t *testing.T, seed uint64, e *ending) {
 	h := l.finish(nodes)
 	l.report("the cluster", h)
 	s.stop(nodes...)
-	if !t.Failed() {
-		s.savePast(h)
-	}
+	s.savePast(h)
 }
 
 // loseSite replaces the cluster by a recovered one, and checks the history of both.
