@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"net"
 	"os"
 	"path/filepath"
@@ -83,6 +84,25 @@ func TestStandbyNeverVotes(t *testing.T) {
 			f.staysStandby("n4", "after the disk of "+id+" was replaced")
 		}
 		f.nodes["n4"].holds(t, p, 20)
+	})
+}
+
+// A leader that repeated its heartbeats without a pause would stop virtual time, and so hang this test.
+func TestStandbyConfirmsNoRead(t *testing.T) {
+	suite.Need(t, suite.Check)
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		leader, _ := f.startWithRecords()
+		f.addStandby(leader)
+		f.staysStandby("n4", "after it has joined")
+		for _, id := range threeIDs {
+			if id != string(leader.id) {
+				f.nodes[id].Replica.Links().Suspend(errors.New("the test cuts it off"))
+			}
+		}
+
+		if _, err := leader.Replica.ReadIndex(t.Context()); !errors.Is(err, cluster.ErrUnconfirmed) {
+			t.Errorf("got %v, want %v", err, cluster.ErrUnconfirmed)
+		}
 	})
 }
 

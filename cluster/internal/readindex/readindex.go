@@ -24,6 +24,7 @@ const (
 	findTimeout    = 5 * time.Second       // for a search on any node
 	findRetry      = 50 * time.Millisecond // between two attempts of a search
 	confirmTimeout = 2 * time.Second       // for a confirmation; a leader without a majority steps down sooner
+	confirmRetry   = time.Millisecond      // between repeated heartbeats of a confirmation
 )
 
 // ErrUnconfirmed says that no read index was found.
@@ -162,12 +163,17 @@ func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
 
 	// VerifyLeader sends heartbeats at once, but may succeed on older answers. Repeat it until a majority has answered
 	// requests of this round.
-	for {
+	for attempt := 1; ; attempt++ {
 		if err := raftnode.AwaitFor(ctx, confirmTimeout, node.Raft().VerifyLeader()); err != nil {
 			return p, fmt.Errorf("%w: %w", propose.ErrNotLeader, err)
 		}
 		if f.confirmed(term, round) {
 			break
+		}
+
+		// A nonvoter's answer satisfies it too, so this loop would spin while only a nonvoter answers.
+		if attempt > 1 {
+			time.Sleep(confirmRetry)
 		}
 	}
 
