@@ -131,12 +131,8 @@ func (s *segment) addUser() (_ *badger.DB, opened bool, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
-	for s.blocked {
-		s.free.Wait()
-	}
-
-	if s.gone {
-		return nil, false, errGone
+	if err := s.awaitAdmissionLocked(); err != nil {
+		return nil, false, err
 	}
 
 	if s.db == nil {
@@ -157,14 +153,21 @@ func (s *segment) keepFiles() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
+	if err := s.awaitAdmissionLocked(); err != nil {
+		return err
+	}
+	s.users++
+	return nil
+}
+
+// awaitAdmissionLocked waits until the segment accepts users, or returns errGone.
+func (s *segment) awaitAdmissionLocked() error {
 	for s.blocked {
 		s.free.Wait()
 	}
-
 	if s.gone {
 		return errGone
 	}
-	s.users++
 	return nil
 }
 
