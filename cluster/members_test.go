@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -25,10 +26,13 @@ import (
 )
 
 // joiner returns the options of a node that joins a cluster: it knows one member.
-func (c *testCluster) joiner(id, knows string) func(*cluster.PeerOptions) {
+func (c *testCluster) joiner(id string, knows ...string) func(*cluster.PeerOptions) {
 	return func(p *cluster.PeerOptions) {
 		p.BootstrapExpect = 0
-		p.Join = []cluster.Node{{ID: knows, Address: c.address(knows)}, {ID: id, Address: c.address(id)}}
+		p.Join = nil
+		for _, node := range slices.Concat(knows, []string{id}) {
+			p.Join = append(p.Join, cluster.Node{ID: node, Address: c.address(node)})
+		}
 	}
 }
 

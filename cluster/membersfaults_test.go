@@ -138,7 +138,7 @@ func (c *memberChurn) drop(id string) {
 
 // again starts a node that was stopped, unless it has learned meanwhile that it was removed.
 func (c *memberChurn) again(id string) {
-	_, err := c.open(id, c.joiner(id, c.running()[0]))
+	_, err := c.open(id, c.joiner(id, c.running()...))
 	switch {
 	case errors.Is(err, datadir.ErrRemoved):
 		c.drop(id)
@@ -203,11 +203,10 @@ func (c *memberChurn) add() {
 		return
 	}
 	id := fmt.Sprintf("n%d", 4+c.did["join"])
-	knows := string(c.any().id)
 	c.ask("join", protocol.MemberChange{Action: protocol.ActionJoin, Node: id, Address: c.address(id)})
 	time.Sleep(time.Duration(c.random.IntN(1000)) * time.Millisecond)
 	c.adopt(id)
-	c.start(id, c.joiner(id, knows))
+	c.start(id, c.joiner(id, c.running()...))
 }
 
 func (c *memberChurn) takeAway() {
@@ -233,12 +232,23 @@ func (c *memberChurn) disturb(m *member) {
 	c.again(id)
 }
 
+// repeatRefusedJoins adds the running nodes that are not members. A join is refused while another change is under way.
+func (c *memberChurn) repeatRefusedJoins(leader *member) {
+	for _, id := range c.running() {
+		if _, known := leader.Replica.View().Member(id); !known {
+			_ = leader.change(c.t, protocol.MemberChange{Action: protocol.ActionJoin, Node: id, Address: c.address(id)})
+		}
+	}
+}
+
 // finish waits until the leader has nothing more to change, and stops the nodes that were removed without learning it.
 func (c *memberChurn) finish() {
 	c.t.Helper()
 	eventually(c.t, "raft's configuration is what the state says, and all vote", func() bool {
 		c.stopRemoved()
 		l := c.leader()
+		c.repeatRefusedJoins(l)
+
 		wanted := 0
 		for _, m := range l.Replica.View().Members() {
 			if m.Removed {
