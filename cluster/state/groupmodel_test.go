@@ -55,7 +55,12 @@ func (g *naiveGroup) record(at topic.Offset) *naiveRecord {
 func TestGroupModel(t *testing.T) {
 	suite.Need(t, suite.Check)
 	acks, replays := 0, 0
-	for range suite.Pick(1, 3, 100) {
+	rounds := suite.Pick(1, 3, 100)
+	if testing.Short() { // rapid then takes a tenth of the steps
+		rounds = 20
+	}
+
+	for range rounds {
 		rapid.Check(t, func(rt *rapid.T) {
 			g := &naiveGroup{log: newLog(t, apply.Limits{GroupParked: 3}), now: 1_000, id: 1,
 				records: map[topic.Offset]*naiveRecord{}}
@@ -99,8 +104,7 @@ func TestGroupModel(t *testing.T) {
 		})
 	}
 
-	// Under -short, rapid takes a tenth of the steps, which may replay nothing.
-	if acks == 0 || (replays == 0 && !testing.Short()) {
+	if acks == 0 || replays == 0 {
 		t.Errorf("%d commands settled something, %d replayed something", acks, replays)
 	}
 }
