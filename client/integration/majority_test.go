@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/waxwing-mq/waxwing/client"
+	"github.com/waxwing-mq/waxwing/protocol"
 	"github.com/waxwing-mq/waxwing/test/harness/brokertest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -82,6 +83,28 @@ func TestLocalReadsAreStaleForAtMost15Seconds(t *testing.T) {
 	})
 }
 
+// dialMoving connects a client to one node. After move, it is connected to another.
+func (c *testCluster) dialMoving(from, to *brokertest.Node) (_ *client.Client, move func()) {
+	var conn atomic.Pointer[net.Conn]
+	moving := c.dial(from, func(o *client.Options) {
+		o.Servers = []string{from.Addr}
+		o.StayOnServer = true
+		o.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
+			if conn.Load() != nil {
+				address = to.Addr
+			}
+			next, err := c.DialContext(ctx, network, address)
+			conn.Store(&next)
+			return next, err
+		}
+	})
+
+	return moving, func() {
+		check(c.t, (*conn.Load()).Close())
+		time.Sleep(time.Second)
+	}
+}
+
 func TestLocalReadIsNotOlderThanAGetOnAnotherNode(t *testing.T) {
 	suite.Need(t, suite.Check)
 	withCluster(t, func(t *testing.T, s *testCluster) {
@@ -89,32 +112,39 @@ func TestLocalReadIsNotOlderThanAGetOnAnotherNode(t *testing.T) {
 		writer := s.dialOnly(leader)
 		publish(t, writer, "orders", client.Record{})
 		check(t, errOf(s.dialOnly(follower).Topics().Get(t.Context(), "orders")))
-
-		// The reader's next connection goes to the follower.
-		var conn atomic.Pointer[net.Conn]
-		reader := s.dial(leader, func(o *client.Options) {
-			o.Servers = []string{leader.Addr}
-			o.StayOnServer = true
-			o.Dialer = func(ctx context.Context, network, address string) (net.Conn, error) {
-				if conn.Load() != nil {
-					address = follower.Addr
-				}
-				c, err := s.DialContext(ctx, network, address)
-				conn.Store(&c)
-				return c, err
-			}
-		})
+		reader, move := s.dialMoving(leader, follower)
 
 		reconnect := s.isolate(follower)
 		publish(t, writer, "orders", client.Record{})
 		check(t, errOf(reader.Topics().Get(t.Context(), "orders")))
-		check(t, (*conn.Load()).Close())
-		time.Sleep(time.Second)
+		move()
 
 		time.AfterFunc(time.Second, reconnect)
 		info, err := reader.Topics().Local().Get(t.Context(), "orders")
 		if err != nil || info.Records != 2 {
 			t.Errorf("got %d records, %v; want both that the leader has shown", info.Records, err)
+		}
+	})
+}
+
+func TestLocalReadShowsARecordThatWasSetAsideOnAnotherNode(t *testing.T) {
+	suite.Need(t, suite.Check)
+	withCluster(t, func(t *testing.T, s *testCluster) {
+		s.createClusterGroup(1, client.GroupSpec{})
+		leader, follower := s.Leader(), s.follower()
+		check(t, errOf(s.dialOnly(follower).Groups().Get(t.Context(), "billing")))
+		operator, move := s.dialMoving(leader, follower)
+		record := client.RecordPosition{Topic: "orders"}
+
+		reconnect := s.isolate(follower)
+		check(t, operator.Groups().SetAside(t.Context(), "billing", record))
+		move()
+
+		time.AfterFunc(time.Second, reconnect)
+		status, err := operator.Groups().Local().RecordStatus(t.Context(), record)
+		check(t, err)
+		if got := status.Groups[0].State; got != protocol.RecordDead {
+			t.Errorf("the record is %s, want %s", got, protocol.RecordDead)
 		}
 	})
 }
