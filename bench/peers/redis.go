@@ -89,12 +89,18 @@ func (r *redisServer) CreateGroup(ctx context.Context, name string) error {
 	return r.admin.XGroupCreateMkStream(ctx, streamName, name, "0").Err()
 }
 
-func (r *redisServer) Pause(ctx context.Context, _ string, _ bool) (uint64, error) {
+func (r *redisServer) Pause(ctx context.Context, name string, _ bool) (uint64, error) {
 	groups, err := r.admin.XInfoGroups(ctx, streamName).Result()
-	if err != nil || len(groups) != 1 {
-		return 0, fmt.Errorf("%d groups: %w", len(groups), err)
+	if err != nil {
+		return 0, err
 	}
-	return uint64(groups[0].Pending + groups[0].Lag), nil
+
+	for _, g := range groups {
+		if g.Name == name {
+			return uint64(g.Pending + g.Lag), nil
+		}
+	}
+	return 0, fmt.Errorf("group %s does not exist", name)
 }
 
 type redisConn struct {
