@@ -11,6 +11,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/raftnode"
 	"github.com/waxwing-mq/waxwing/cluster/state/apply"
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 	"github.com/waxwing-mq/waxwing/test/harness/logtest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -76,6 +77,30 @@ func TestFullLeaderYields(t *testing.T) {
 		time.Sleep(5 * time.Second)
 		if leader := f.ready(f.ids...); leader.Replica.CheckSpace() != nil {
 			t.Errorf("a majority has room: %v", leader.Replica.CheckSpace())
+		}
+	})
+}
+
+// TestDeposedLeaderRaisesNoAlarm: a leader tries to transfer leadership just as it loses it, as after a long pause of
+// its process. The others need no help to take over, so it asks for none.
+func TestDeposedLeaderRaisesNoAlarm(t *testing.T) {
+	suite.Need(t, suite.Check)
+	logtest.Expect(t, "storage.guard_bytes: publishes are refused")
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		f.startWithRecords()
+		f.full("n1", true)
+		f.same()
+
+		// A node checks its health at each full second.
+		time.Sleep(tick.UntilMultiple(time.Second) + time.Millisecond)
+		leader := f.makeLead("n1")
+		time.Sleep(tick.UntilMultiple(time.Second) - time.Millisecond)
+		leader.Replica.Links().Suspend(errors.New("the test cuts it off"))
+
+		time.Sleep(10 * time.Second)
+		leader.Replica.Links().Resume()
+		if f.ready(f.ids...) == leader {
+			t.Error("n1 still leads")
 		}
 	})
 }

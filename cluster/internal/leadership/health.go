@@ -154,14 +154,22 @@ func (h *HealthMonitor) transfer(ctx context.Context, voters []raft.Server, why 
 	defer h.options.Lock.Release()
 
 	if err := h.options.Transferer.transferToOneOf(ctx, voters, OnlyHealthy); err != nil {
-		h.options.Logger.Error("this node should not lead, and no other can take over; fix the reason, and see: waxwing "+
-			"cluster status", "reason", why, "error", err)
+		if !h.isDeposed(ctx) {
+			h.options.Logger.Error("this node should not lead, and no other can take over; fix the reason, and see: "+
+				"waxwing cluster status", "reason", why, "error", err)
+		}
 		return false
 	}
 
 	h.options.Logger.Warn("leadership transferred: this node cannot do the work of a leader until the reason is fixed",
 		"reason", why)
 	return true
+}
+
+// isDeposed asks the other nodes whether this one has lost leadership. After a pause, it may not have noticed yet.
+func (h *HealthMonitor) isDeposed(ctx context.Context) bool {
+	err := raftnode.AwaitFor(ctx, transferTimeout, h.options.Node.Raft().VerifyLeader())
+	return errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost)
 }
 
 // countFullDisks checks whether a majority has room for publishes.
