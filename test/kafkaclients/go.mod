@@ -5,10 +5,10 @@ go 1.27.2
 replace github.com/waxwing-mq/waxwing => ../..
 
 require (
-	github.com/IBM/sarama v1.62.0
+	github.com/IBM/sarama v1.63.0
 	github.com/confluentinc/confluent-kafka-go/v2 v2.14.1
 	github.com/segmentio/kafka-go v0.4.51
-	github.com/twmb/franz-go v1.22.5
+	github.com/twmb/franz-go v1.22.6
 	github.com/twmb/franz-go/pkg/kmsg v1.15.3
 	github.com/waxwing-mq/waxwing v0.4.0
 )

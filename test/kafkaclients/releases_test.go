@@ -21,7 +21,7 @@ type clientReleases struct {
 }
 
 // releases has the last patch of each minor release of Java's client and of confluent-kafka-python, whose wheels
-// contain the librdkafka of about the same version. It has the two latest releases of the other clients.
+// contain the librdkafka of about the same version. It has at least the two latest releases of the others.
 var releases = []clientReleases{
 	{"java", "Java", strings.Fields("3.4.1 3.5.2 3.6.2 3.7.2 3.8.1 3.9.2 4.0.2 4.1.2 4.2.2 4.3.2 4.4.0"), javaRelease},
 	{"confluent-python", "confluent-kafka-python", strings.Fields(`2.0.2 2.1.1 2.2.0 2.3.0 2.4.0 2.5.3 2.6.1 2.7.0 2.8.2
@@ -29,11 +29,11 @@ var releases = []clientReleases{
 	{"confluent-go", "confluent-kafka-go", []string{"2.14.1", "2.16.1"}, confluentGoRelease},
 	{"kafka-python", "kafka-python", []string{"2.3.3", "3.0.13"}, kafkaPythonRelease},
 	{"aiokafka", "aiokafka", []string{"0.14.0", "0.15.0"}, aiokafkaRelease},
-	{"franz-go", "franz-go", []string{"1.22.4", "1.22.5"}, franzRelease},
-	{"sarama", "sarama", []string{"1.61.1", "1.62.0"}, saramaRelease},
+	{"franz-go", "franz-go", []string{"1.22.4", "1.22.5", "1.22.6"}, franzRelease},
+	{"sarama", "sarama", []string{"1.62.0", "1.63.0"}, saramaRelease},
 	{"kafka-go", "segmentio/kafka-go", []string{"0.4.50", "0.4.51"}, segmentioRelease},
 	{"kafkajs", "KafkaJS", []string{"2.2.3", "2.2.4"}, kafkajsRelease},
-	{"platformatic", "`@platformatic/kafka`", []string{"2.12.1", "2.15.0"}, platformaticRelease},
+	{"platformatic", "`@platformatic/kafka`", []string{"2.15.0", "2.20.0"}, platformaticRelease},
 }
 
 // TestGuideListsTheTestedReleases requires that the reference's table of clients has exactly the releases that

@@ -6,7 +6,7 @@ replace github.com/waxwing-mq/waxwing => ../..
 
 require (
 	github.com/getkin/kin-openapi v0.154.0
-	github.com/oapi-codegen/runtime v1.10.1
+	github.com/oapi-codegen/runtime v1.11.1
 	github.com/waxwing-mq/waxwing v0.4.0
 )
 

@@ -5,7 +5,7 @@ go 1.27.2
 replace github.com/waxwing-mq/waxwing => ../..
 
 require (
-	github.com/twmb/franz-go v1.22.5
+	github.com/twmb/franz-go v1.22.6
 	github.com/twmb/franz-go/pkg/kmsg v1.15.3
 	github.com/waxwing-mq/waxwing v0.4.0
 	golang.org/x/sys v0.51.0
