@@ -16,6 +16,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/recovery"
 	"github.com/waxwing-mq/waxwing/cluster/state/tierstate"
 	"github.com/waxwing-mq/waxwing/cluster/tier"
+	"github.com/waxwing-mq/waxwing/internal/failpoint"
 	"github.com/waxwing-mq/waxwing/test/harness/archivetest"
 	"github.com/waxwing-mq/waxwing/test/harness/suite"
 )
@@ -159,6 +160,44 @@ func TestAnyUnexplainedObjectStopsDeletions(t *testing.T) {
 
 		s.AwaitComplete()
 		s.WantRecords("a", 0, 20)
+	})
+}
+
+// While a rotation waits for the disk, the state already shows its entry, and the name of an upload has that index.
+func TestAnUploadDuringASlowApplyIsNotForeign(t *testing.T) {
+	suite.Need(t, suite.Full)
+	synctest.Test(t, func(t *testing.T) {
+		s := archivetest.StartSite(t, 0)
+
+		// A base uploads its segments one by one, and only the first has its name before the rotation begins.
+		release := make(chan struct{})
+		s.Bucket.SetFault(func(_ context.Context, r archivetest.Request) error {
+			if r.Is("put", "segment") {
+				<-release
+			}
+			return r.Do()
+		})
+		for range 3 {
+			s.Publish(1)
+			s.Rotate()
+		}
+		time.Sleep(archivetest.Keep / 4)
+
+		s.Publish(1)
+		failpoint.Arm("segment.rotate", failpoint.Hang, 1)
+		defer failpoint.Disarm()
+		replica := s.AwaitLeader().Replica
+		go func() { _ = replica.Rotate(t.Context()) }() // It may time out.
+		synctest.Wait()
+
+		close(release)
+		time.Sleep(archivetest.Keep / 8) // two sweeps
+		failpoint.Release()
+
+		s.AwaitComplete()
+		if markers := s.Objects("doubt"); len(markers) > 0 {
+			t.Errorf("the cluster takes itself for a clone: %v", markers)
+		}
 	})
 }
 

@@ -60,8 +60,10 @@ func (a *Archiver) originOf(name string) origin {
 	}
 
 	// A leader has applied every entry that earlier leaders have uploaded, so a higher index is from another history.
+	// Names take their index from either source: the view is ahead during a batch, and behind after raft's own entries.
+	view := a.View()
 	_, writer := archive.CutWriter(name)
-	if index > a.Applied() || !a.View().Writers().Explains(writer, index) {
+	if index > max(a.Applied(), view.Applied()) || !view.Writers().Explains(writer, index) {
 		return otherHistory
 	}
 
