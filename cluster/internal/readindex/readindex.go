@@ -18,6 +18,7 @@ import (
 	"github.com/waxwing-mq/waxwing/cluster/internal/transport"
 	"github.com/waxwing-mq/waxwing/cluster/leader"
 	"github.com/waxwing-mq/waxwing/cluster/peer"
+	"github.com/waxwing-mq/waxwing/internal/tick"
 )
 
 const (
@@ -172,8 +173,8 @@ func (f *Finder) confirmPoint(ctx context.Context) (p Point, err error) {
 		}
 
 		// A nonvoter's answer satisfies it too, so this loop would spin while only a nonvoter answers.
-		if attempt > 1 {
-			time.Sleep(confirmRetry)
+		if attempt > 1 && !tick.Pause(ctx, confirmRetry) {
+			return p, fmt.Errorf("%w: %w", propose.ErrNotLeader, context.Cause(ctx))
 		}
 	}
 
