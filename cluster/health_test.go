@@ -82,7 +82,7 @@ func TestFullLeaderYields(t *testing.T) {
 }
 
 // TestDeposedLeaderRaisesNoAlarm: a leader tries to transfer leadership just as it loses it, as after a long pause of
-// its process. The others need no help to take over, so it asks for none.
+// its process. The others take over by themselves, so logtest must find no error about that.
 func TestDeposedLeaderRaisesNoAlarm(t *testing.T) {
 	suite.Need(t, suite.Check)
 	logtest.Expect(t, "storage.guard_bytes: publishes are refused")
