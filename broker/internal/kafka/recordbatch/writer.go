@@ -178,6 +178,9 @@ func (w *Writer) appendHeaders(out []byte, m *batch.Meta, r *batch.Record) []byt
 // commitMarker is the record of a control batch that commits a transaction. With no producer, it commits nothing.
 const commitMarker = "\x20\x00\x00\x00" + "\x08\x00\x00\x00\x01" + "\x0c\x00\x00\x00\x00\x00\x00" + "\x00"
 
+// earlyMarker is commitMarker with an offset delta of -1, so that it lies before its batch.
+const earlyMarker = "\x20\x00\x00\x01" + "\x08\x00\x00\x00\x01" + "\x0c\x00\x00\x00\x00\x00\x00" + "\x00"
+
 // markerVersion is the version of Fetch from which all known clients hide control batches from the application.
 const markerVersion = 11
 
@@ -193,12 +196,14 @@ func (w *Writer) EndPart(from, next topic.Offset, maxBytes int) {
 		w.open.last = min(next-1, w.open.base+math.MaxInt32-1)
 	case len(w.out)+headerBytes+len(commitMarker) > maxBytes:
 	case w.Version < markerVersion && next == 1: // kafka-python 2.0 would stay at 0 and ask again without a pause
-	default:
+	case w.Version < markerVersion:
 		// Old clients might show the marker as a record. It goes before the offset that they asked for, so they skip it.
-		if w.Version < markerVersion {
-			marker.base = from - 1
-			marker.last = min(next-1, from+math.MaxInt32-2)
-		}
+		// Its batch starts at that offset, because franz-go refuses a batch at -1.
+		marker.base = from
+		marker.last = min(next-1, from+math.MaxInt32-1)
+		w.begin(marker)
+		w.out = append(w.out, earlyMarker...)
+	default:
 		w.begin(marker)
 		w.out = append(w.out, commitMarker...)
 	}
