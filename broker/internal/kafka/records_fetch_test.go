@@ -224,14 +224,14 @@ func TestFetchPassesExpiredRecords(t *testing.T) {
 			t.Errorf("only a gap: %+v after %v", p, took)
 		}
 
-		for version, at := range map[int16]int64{4: 2, 10: 2, 11: 4} {
+		for version, at := range map[int16]int64{4: 3, 10: 3, 11: 4} {
 			q := fetchRequest(3, 1, "t")
 			q.Version = version
 			p := partsOf(t, kafkatest.Do[*kmsg.FetchResponse](s.kafka, q))[0]
 			var b kmsg.RecordBatch
 			if err := b.ReadFrom(p.RecordBatches); err != nil || b.NumRecords != 1 || b.FirstOffset != at ||
 				len(p.records) != 0 || p.next != 5 {
-				t.Errorf("version %d: got %+v, %v; want a control record at %d", version, b, err, at)
+				t.Errorf("version %d: got %+v, %v; want a control batch at %d", version, b, err, at)
 			}
 		}
 	})
