@@ -203,7 +203,6 @@ var sampled = map[string]bool{"raft.append@60": true, "seal.rename@1": true}
 
 // elsewhere lists the failpoints that the child does not reach, and the tests that do.
 var elsewhere = map[string]string{
-	"seal.table":         "storage.TestLastBlockIsTakenWhileTheLastTableIsWritten",
 	"policyreset.remove": "TestPolicyResetInCluster",
 
 	"export.read":   "TestExportFaults of storage",

@@ -14,33 +14,28 @@ import (
 	"github.com/waxwing-mq/waxwing/internal/failpoint"
 )
 
-// secureLastTable makes sure that Close does not end the process. Close writes the memtable to a table, through a
-// mapping and in a goroutine of Badger, where a full disk raises a signal that nobody can catch. That is left to Close
-// only if there is ample space. After an error, the database can still be read, and the call can be repeated.
+// secureLastTable writes the memtable to a table, so that Close need not. Close would write through a mapping in a
+// goroutine of Badger, where a full disk raises a signal that nobody can catch. After an error, the database can still
+// be read, and the call can be repeated.
 func (b *builder) secureLastTable() error {
-	var notAmple error
-	err := failpoint.Step("seal.room", func() error {
-		err := b.space.tryLastTable()
-		notAmple = RoomFor(b.seg.dir, b.space.tablesRoom())
+	if err := failpoint.Step("seal.room", b.space.tryLastTable); err != nil {
+		return err
+	}
+
+	// Badger cannot repeat a flush that has failed, except in Close. So Close waits for ample space.
+	if b.flushHasFailed {
+		return RoomFor(b.seg.dir, b.space.tablesRoom())
+	}
+
+	unblock := func() {}
+	err := failpoint.Step("seal.table", func() (err error) {
+		unblock, err = blockNextMemtable(b.seg.dir)
 		return err
 	})
+	if _, linkFailed := errors.AsType[*os.LinkError](err); linkFailed && !isShortage(err) {
+		return nil // The file system has no links, so the table is left to Close.
+	}
 	if err != nil {
-		return err
-	}
-
-	// Badger cannot repeat a flush that has failed, except in Close.
-	if notAmple == nil || b.flushHasFailed {
-		return notAmple
-	}
-
-	unblock, err := blockNextMemtable(b.seg.dir)
-	if isShortage(err) {
-		return err
-	} else if err != nil {
-		return nil //nolint:nilerr // The file system has no links, so the table is left to Close.
-	}
-
-	if err := failpoint.Before("seal.table"); err != nil {
 		unblock()
 		return err
 	}

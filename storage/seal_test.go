@@ -144,8 +144,8 @@ func TestSealedSurvivesRestart(t *testing.T) {
 }
 
 // sealSteps are the persistent steps between a rotation and a sealed segment.
-var sealSteps = []string{"seal.checkpoint", "seal.close", "seal.room", "seal.sync", "seal.verify", "seal.summary",
-	"file.sync", "seal.rename", "seal.syncdir", "manifest.write", "manifest.rename", "manifest.syncdir"}
+var sealSteps = []string{"seal.checkpoint", "seal.close", "seal.room", "seal.table", "seal.sync", "seal.verify",
+	"seal.summary", "file.sync", "seal.rename", "seal.syncdir", "manifest.write", "manifest.rename", "manifest.syncdir"}
 
 // TestSealFaults fails each step. The log reports it once and seals nothing more; the next start has either the
 // whole segment or none of it, and takes the records again.

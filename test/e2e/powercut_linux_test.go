@@ -31,8 +31,8 @@ var (
 		// with hits in the replay of the start
 		{"raft.append", 60}, {"raft.set", 2}, {"fsm.apply", 200},
 		{"segment.rotate", 4}, {"segment.turn", 4}, {"segment.open", 4}, {"storage.write", 3}, {"storage.empty", 1},
-		{"seal.checkpoint", 3}, {"seal.close", 3}, {"seal.room", 3}, {"seal.sync", 3}, {"seal.verify", 3},
-		{"seal.summary", 3}, {"file.sync", 3}, {"seal.rename", 3}, {"seal.syncdir", 3},
+		{"seal.checkpoint", 3}, {"seal.close", 3}, {"seal.room", 3}, {"seal.table", 3}, {"seal.sync", 3},
+		{"seal.verify", 3}, {"seal.summary", 3}, {"file.sync", 3}, {"seal.rename", 3}, {"seal.syncdir", 3},
 		{"segment.unseal", 3}, {"segment.delete", 3}, {"seal.rename", 8}, {"seal.syncdir", 8},
 		{"manifest.write", 8}, {"manifest.rename", 8}, {"manifest.syncdir", 8},
 		{"raft.compact", 2},
