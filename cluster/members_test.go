@@ -355,6 +355,21 @@ func TestRemovedNodeStops(t *testing.T) {
 	}
 }
 
+// A new cluster takes a moment to register its nodes' disks, and a removal can come first.
+func TestNodeRemovedFromANewClusterStops(t *testing.T) {
+	inTestCluster(t, func(t *testing.T, f *testCluster) {
+		f.startAll()
+		leader := f.ready(f.ids...)
+		gone := f.follower(leader)
+		if m, _ := leader.Replica.View().Member(string(gone.id)); m.Disk != "" {
+			t.Fatal("the disk is registered already, so the test misses its case")
+		}
+
+		f.remove(leader, string(gone.id))
+		gone.gone(t)
+	})
+}
+
 // TestNodeRemovedWhileDownIsRefused: a node that was away when it was removed, and comes back with its old disk, is
 // refused, learns why, and disturbs nobody, not even when it asks for votes.
 //

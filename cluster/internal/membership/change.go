@@ -351,6 +351,10 @@ func (c *Changer) remove(ctx context.Context, request *protocol.MemberChange) (u
 		return 0, propose.RejectedBy(propose.ErrNotLeader)
 	}
 
+	if err := c.registerDisk(ctx, request.Node); err != nil {
+		return 0, err
+	}
+
 	index, err := c.propose(ctx, state.Encode(&memberstate.RemoveMember{Node: request.Node, By: request.By}))
 	if err != nil {
 		return 0, err
@@ -370,6 +374,22 @@ func (c *Changer) remove(ctx context.Context, request *protocol.MemberChange) (u
 			"removed", request.Node, "error", err)
 	}
 	return index, nil
+}
+
+// registerDisk records a node's disk if the Registrar has not done so yet. A removal retires only the recorded disk,
+// and without one the node would never learn that it was removed.
+func (c *Changer) registerDisk(ctx context.Context, node string) error {
+	member, _ := c.options.View().Member(node)
+	server, _ := raftnode.Find(c.options.Node.Servers(), node)
+	disk := c.options.Directory.diskOf(server)
+	if disk == "" || member.Disk != "" || member.Removed || member.Retired(disk) {
+		return nil
+	}
+
+	member.Node = node
+	member.Disk = disk
+	_, err := c.propose(ctx, state.Encode(&memberstate.SetMember{Member: member}))
+	return err
 }
 
 // checkRemove refuses to remove a voter if no majority of the remaining voters is in contact. Force overrides that,
