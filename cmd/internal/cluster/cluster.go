@@ -441,6 +441,10 @@ func revokeRemoved(ctx context.Context, a *cli.App, c *client.Client, node strin
 	ctx, cancel := a.SlowRequest(ctx)
 	defer cancel()
 
+	// The client may reach no other node, as through a forwarded port, and would reconnect forever.
+	ctx, stop := context.WithTimeout(ctx, time.Minute)
+	defer stop()
+
 	for {
 		asked := c.Welcome().Node
 		_, err := admin.New(c).Revocations().Add(ctx, entry, admin.RevokeOptions{})
