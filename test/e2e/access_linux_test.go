@@ -426,3 +426,16 @@ func TestAllButRevokesEveryOtherNode(t *testing.T) {
 	s.admin.sh("waxwing cluster remove --all-but node-2 --revoke -y -s n1.example.org")
 	s.find(`(?s)broker/node-1.*broker/node-3`, s.admin.await("waxwing revoke ls -s n2.example.org"))
 }
+
+func TestRemoveReportsARevocationThatReachesNoNode(t *testing.T) {
+	s := startForRunbook(t, 3)
+	const remove = "waxwing cluster remove node-3 --revoke -y --discovery off -s "
+
+	// The removed node may still pass the revocation on, so only a command that never ends is wrong.
+	out, err := s.admin.try("timeout 100 " + remove + "n3.example.org 2>&1")
+	if err != nil {
+		s.find(`node-3 is removed, but not revoked; repeat the command at another node`, out)
+		s.admin.sh(remove + "n1.example.org")
+	}
+	s.find(`broker/node-3`, s.admin.await("waxwing revoke ls -s n1.example.org"))
+}
