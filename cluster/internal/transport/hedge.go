@@ -88,12 +88,7 @@ func (h *hedger) warm(id raft.ServerID, to raft.ServerAddress, request raft.Appe
 	defer h.mu.Unlock()
 
 	w := h.warmed[id]
-	if w.address != "" && w.address != to {
-		// The node was replaced or has moved. The pools would keep its old links, and can only be emptied as a whole.
-		for _, spare := range h.spares {
-			spare.CloseStreams()
-		}
-		clear(h.warmed)
+	if w.address != to { // The node was replaced or has moved.
 		w = warming{}
 	}
 

@@ -70,6 +70,7 @@ type Transport struct {
 	padder                 padder
 	polls                  pollFilter
 	hedger                 *hedger            // nil without Options.Node
+	sweeper                *sweeper           // nil without Options.Node
 	awaitedVotes           sync.Map           // a set of awaitedVote
 	commits                *commitIndexSender // nil without Options.Node
 	consumer               chan raft.RPC
@@ -105,23 +106,33 @@ func New(o Options) *Transport {
 	t.ctx, t.stop = context.WithCancel(context.Background())
 
 	// MaxRPCsInFlight is above depthMax, so that the queues of raft's own pipeline never fill and block the sender.
-	outbound := func(pool int, deadline time.Duration) *raft.NetworkTransport {
+	newOutbound := func(pool int, deadline time.Duration) *raft.NetworkTransport {
 		stream := streamLayer{t: t, closed: make(chan struct{})}
 		return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{Stream: stream, MaxPool: pool,
 			MaxRPCsInFlight: depthMax + 2, Timeout: deadline, Logger: o.Logger})
 	}
 
-	t.NetworkTransport = outbound(rpcPool, 0)
-	t.brief = outbound(0, timeoutNowTimeout)
+	t.NetworkTransport = newOutbound(rpcPool, 0)
+	t.brief = newOutbound(0, timeoutNowTimeout)
 	if o.Node != nil {
 		t.padder.voters = o.Node.Voters
 		t.commits = newCommitIndexSender(o.Node, t.send)
 		t.hedger = &hedger{main: t.NetworkTransport, hasEntries: t.commits.isBusy, warmed: map[raft.ServerID]warming{}}
 		for i := range t.hedger.spares {
-			t.hedger.spares[i] = outbound(1, 0)
+			t.hedger.spares[i] = newOutbound(1, 0)
 		}
+		t.sweeper = &sweeper{pools: t.outbound(), servers: o.Node.Servers}
 	}
 	return t
+}
+
+// outbound returns the transports that open links.
+func (t *Transport) outbound() []*raft.NetworkTransport {
+	all := []*raft.NetworkTransport{t.NetworkTransport, t.brief}
+	if t.hedger != nil {
+		all = append(all, t.hedger.spares[:]...)
+	}
+	return all
 }
 
 // Progress is what other nodes have answered.
@@ -304,11 +315,7 @@ func (t *Transport) Close() (err error) {
 		t.stop()
 		t.mu.Unlock()
 
-		outbound := []*raft.NetworkTransport{t.NetworkTransport, t.brief}
-		if t.hedger != nil {
-			outbound = append(outbound, t.hedger.spares[:]...)
-		}
-		for _, links := range outbound {
+		for _, links := range t.outbound() {
 			err = errors.Join(err, links.Close())
 			links.CloseStreams()
 		}
@@ -343,6 +350,12 @@ func (s streamLayer) Addr() net.Addr { return address(s.t.options.Address) }
 
 // Dial opens a link. If Raft sets no deadline for requests, they time out when they stop making progress.
 func (s streamLayer) Dial(to raft.ServerAddress, deadline time.Duration) (net.Conn, error) {
+	if s.t.sweeper != nil {
+		if err := s.t.sweeper.beforeDial(to); err != nil {
+			return nil, dialError{err}
+		}
+	}
+
 	ctx, cancel := context.WithTimeout(s.t.ctx, cmp.Or(deadline, rpcTimeout))
 	defer cancel()
 
