@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -74,4 +75,28 @@ func TestEraseCoversWhatWasJustDeleted(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A new leader repeats the round, so a round that rewrites clean segments may never end.
+func TestEraseLeavesACleanedSegmentAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := startLimitedQueue(t, client.TopicSpec{}, "")
+		for range 2 {
+			q.publish("dies", 1, 10)
+			q.publish("succeeds", 10, 100)
+		}
+		q.work(22)
+
+		firstSegment := func() string {
+			eraseNow(t, q.Client)
+			names, err := filepath.Glob(filepath.Join(q.dir, "storage", "segments", "*"))
+			if len(names) == 0 {
+				t.Fatalf("no segments: %v", err)
+			}
+			return filepath.Base(names[0])
+		}
+		if before, after := firstSegment(), firstSegment(); before != after {
+			t.Errorf("segment %s was rewritten as %s", before, after)
+		}
+	})
 }

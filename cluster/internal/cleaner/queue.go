@@ -191,12 +191,33 @@ func (c *Cleaner) removeUnneeded(ctx context.Context, s *queueCandidate) error {
 		}
 	}
 
-	if err := c.merge(ctx, &s.candidate); err != nil {
-		return err
+	// Neither erasure nor a new leader knows what earlier merges have removed, and reading costs less than a merge.
+	if slices.ContainsFunc(s.lists, func(o *obsolete) bool { return c.mayStore(ctx, &o.Removal) }) {
+		if err := c.merge(ctx, &s.candidate); err != nil {
+			return err
+		}
 	}
 
 	maps.Copy(c.kept, after)
 	return nil
+}
+
+// mayStore reports whether the log still has a record that a removal lists, or cannot be read there.
+func (c *Cleaner) mayStore(ctx context.Context, removal *plan.Removal) bool {
+	reader := &pass{log: c.Log, yield: c.Yield, part: &partition{ID: removal.Partition}}
+	listed := removal.Offsets.From(removal.Base)
+	found := false
+
+	_, err := reader.read(ctx, removal.Base, removal.End, func(b *batch.Batch) (bool, error) {
+		offsets := b.Offsets()
+		for range b.Len() {
+			if listed.Has(offsets.Next()) {
+				found = true
+			}
+		}
+		return !found, nil
+	})
+	return found || err != nil
 }
 
 // unneeded lists the records of an extent that lie outside the needed ranges.
