@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync"
 	"time"
 
@@ -88,8 +87,7 @@ func maintain(l *load, seed uint64) {
 	}
 }
 
-// finishJobs waits until the queue has only dead records, and checks that a handler has seen every job that could
-// reach one.
+// finishJobs waits until the queue has only dead records, and checks that a handler has seen every job.
 func (l *load) finishJobs() {
 	l.await("the jobs to end", func(ctx context.Context) error {
 		info, err := l.admin.Groups().Get(ctx, jobs)
@@ -99,27 +97,11 @@ func (l *load) finishJobs() {
 		return err
 	})
 
-	// A delivery that waits in the queue of a congested link for the whole ack wait counts as an attempt.
-	lateOnLink := map[int64]bool{}
-	l.await("list the dead jobs", func(ctx context.Context) error {
-		for r, err := range l.admin.Groups().DeadRecords(ctx, jobs) {
-			if err != nil {
-				return err
-			}
-			lateOnLink[r.Offset] = !r.Gone && strings.HasSuffix(r.Reason, "within the ack wait") && l.wasCongested(r.Died)
-		}
-		return nil
-	})
-
 	l.jobs.mu.Lock()
 	defer l.jobs.mu.Unlock()
 
 	for _, offset := range l.jobs.published {
-		switch {
-		case l.jobs.runs[offset] > 0:
-		case lateOnLink[offset]:
-			l.logf("job %d was parked behind a congested link, before a handler saw it", offset)
-		default:
+		if l.jobs.runs[offset] == 0 {
 			l.t.Errorf("job %d is dead or deleted, and no handler has seen it", offset)
 		}
 	}

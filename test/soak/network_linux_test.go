@@ -91,18 +91,5 @@ func (s *site) partition(id string) (heal func()) {
 // would wait for longer than queue are dropped.
 func (s *site) limitLink(id string, bytesPerSecond int, queue time.Duration) (heal func()) {
 	s.sh(limitScript, id, s.namespaces[id], fmt.Sprint(bytesPerSecond), fmt.Sprint(queue.Milliseconds()))
-	began := time.Now()
-	return func() {
-		s.sh(unlimitScript, id, s.namespaces[id])
-		s.congestion = append(s.congestion, period{began, time.Now()})
-	}
-}
-
-type period struct{ from, until time.Time }
-
-// wasCongested reports whether a link between nodes was limited at a log time.
-func (s *site) wasCongested(at time.Time) bool {
-	return slices.ContainsFunc(s.congestion, func(p period) bool {
-		return at.After(p.from.Add(-clockError)) && at.Before(p.until.Add(clockError))
-	})
+	return func() { s.sh(unlimitScript, id, s.namespaces[id]) }
 }

@@ -61,8 +61,6 @@ type site struct {
 	issued        time.Time // when issue last ran
 	stopping      sync.Map  // has the processes that may end
 
-	congestion []period // when links were limited; only the goroutine that disrupts writes it
-
 	protocolChanges atomic.Uint64 // Each step makes the pipeline change its group.protocol.
 }
 
